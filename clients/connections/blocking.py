@@ -36,6 +36,7 @@ from triplewire.clients.sparql import expect_boolean
 from triplewire.jsap.profile import Profile
 
 from .asynchronous import AsyncConnection, Batch, ConnectionOptions
+from .direct_sender import DirectUpdateSender
 from .live_queries import LiveBlock
 from .queued_update import get_update_text
 from .sender import UpdateOutboxSender
@@ -70,11 +71,19 @@ class Connection(Closing):
         async_options: dict[str, Any] = {name: option for name, option in options.items() if option is not None}
         for name in async_options.keys() & _CALLBACK_OPTION_NAMES:
             async_options[name] = _wrap_to_run_on_thread(async_options[name])
-        self._async_connection = AsyncConnection(broker, **async_options)
+        connection = AsyncConnection(broker, **async_options)
+        self._async_connection = connection
         self._is_in_process = transport is not None
-        self._driver = HttpDriver(self._async_connection._settings, cookies=self._async_connection._cookies)
+        self._driver = HttpDriver(connection._settings, cookies=connection._cookies)
+        self._direct_sender = DirectUpdateSender(
+            connection._update_sender,
+            self._driver,
+            connection._flows,
+            connection._liveness,
+            late_after_s=connection._settings.check_after_s,
+        )
         if "outbox" not in async_options:
-            _connections_without_outbox_file.add(self._async_connection)
+            _connections_without_outbox_file.add(connection)
 
     @property
     def profile(self) -> Profile:
@@ -348,7 +357,7 @@ class Connection(Closing):
         receipt = None
         # A deadline could not end the calling thread's wait for a token or a connection.
         if timeout_s is None and self._can_send_directly(update.url, get_update_text(update.operation)):
-            receipt = connection._update_sender.send_update_from_thread(update, self._driver)
+            receipt = self._direct_sender.send_update(update)
         if receipt is None:
             return SHARED_EVENT_LOOP_THREAD.run(connection._apply_update(update, timeout_s))
         if receipt.position is not None and connection._live_queries.record_update(receipt.position):

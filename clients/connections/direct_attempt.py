@@ -1,12 +1,4 @@
-"""The first attempt at an update, which a blocking caller makes on its own thread if no other update is queued.
-
-Passing an update to the event loop and its outcome back would cost as much as the request. So the caller puts the
-update into the idle sender's outbox, sends it, and removes it when the broker confirms it.
-
-The caller decides nothing else. The sender *adopts* the attempt as soon as it has any work: the attempt has failed or
-is late, the caller is interrupted, another update is queued, or the program flushes or closes. From then on, the sender
-treats the caller's request like one of its own, and the caller waits for the sender like any other.
-"""
+"""The state of an update that a blocking caller sends on its own thread (`direct_sender.py`)."""
 
 from __future__ import annotations
 

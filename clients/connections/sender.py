@@ -9,7 +9,7 @@ The sender always deals with the oldest update. That update's request may also c
 whose responses then wait for their turn. A request whose connection has fallen silent is repeated (`liveness.py`).
 
 The sender runs on an event loop. The threads of a blocking connection can queue updates, and while the sender is idle,
-make the first attempt themselves (`direct_attempt.py`). The outbox's lock guards what they share with the sender.
+make the first attempt themselves (`direct_sender.py`). The outbox's lock guards what they share with the sender.
 """
 
 from __future__ import annotations
@@ -40,7 +40,6 @@ from triplewire.clients.protocol.delivery import (
     classify_update_response,
     classify_update_send_error,
     detect_third_party_sparql_server,
-    read_confirmation,
 )
 from triplewire.clients.protocol.flows import (
     ConnectionSilent,
@@ -51,10 +50,9 @@ from triplewire.clients.protocol.flows import (
     UpdateReceipt,
     build_update_request,
     parse_error_response,
-    parse_json_object,
     parse_update_receipt,
 )
-from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
+from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
 from triplewire.clients.protocol.loop_thread import SHARED_EVENT_LOOP_THREAD
 from triplewire.clients.settings import ClientSettings, create_reconnect_backoff
 
@@ -93,7 +91,7 @@ class UpdateOutboxSender:
         find_query_url: Callable[[], str],
         liveness: LivenessMonitor,
     ) -> None:
-        self._outbox = outbox
+        self.outbox = outbox
         self._driver = driver
         self._flows = flows
         self._settings = settings
@@ -102,7 +100,7 @@ class UpdateOutboxSender:
         self._find_query_url = find_query_url
         # Each entry also has the update's URL.
         self._waiting_callers_by_update_number: dict[int, tuple[str, asyncio.Future[UpdateReceipt]]] = {}
-        self._sent_numbers: set[int] = set()  # of the queued updates that may have reached the broker
+        self.sent_numbers: set[int] = set()  # of the queued updates that may have reached the broker
         self._withdrawn_numbers: set[int] = set()  # since the sender last looked for the oldest update
         self._abandoned_numbers: set[int] = set()  # of the sent updates whose callers have stopped waiting
         self._bundler = UpdateBundler()
@@ -117,39 +115,38 @@ class UpdateOutboxSender:
         self._is_triplewire_broker_by_url: dict[str, bool] = {}  # by update URL, once it is known
         self._is_closed = False
         self._is_idle = True  # until `start`, the task looks for no further update
-        self._direct_attempt: DirectAttempt | None = None  # exists only while the sender is idle
+        self.direct_attempt: DirectAttempt | None = None  # exists only while the sender is idle
         self._adopted_attempt: DirectAttempt | None = None
-        self._is_attempt_timer_set = False
 
     @property
     def unsaved_count(self) -> int:
         """The number of updates that the broker has neither confirmed nor refused."""
-        return len(self._outbox)
+        return len(self.outbox)
 
     def enqueue_update(self, update: OperationWithEndpoint[Update], *, sync: bool = True) -> int:
         """Queue an update, start sending, and return the update's sequence number. See `UpdateOutbox.put`."""
         self._raise_if_closed()
-        number = self._outbox.put(update, sync=sync).sequence_number
+        number = self.outbox.put(update, sync=sync).sequence_number
         self._is_waiting_with_file = False
         self._start_if_idle()
         return number
 
     def enqueue_update_from_thread(self, update: OperationWithEndpoint[Update]) -> None:
         """Queue an update as `enqueue_update` does, for a sender on the shared event loop."""
-        with self._outbox.lock:
+        with self.outbox.lock:
             self._raise_if_closed()
             if self._is_idle:  # The task waits for the lock, and so finds the update.
                 SHARED_EVENT_LOOP_THREAD.call_soon(self._start_if_idle)
-            self._outbox.put(update)
+            self.outbox.put(update)
             self._is_waiting_with_file = False
 
     def start(self) -> None:
         """Start sending the updates in the outbox."""
-        with self._outbox.lock:
+        with self.outbox.lock:
             self._is_idle = False
-            # This races with `_complete_attempt` on the caller's thread. The first to take the attempt finishes it.
-            attempt = self._direct_attempt
-            self._direct_attempt = None
+            # This races with `DirectUpdateSender` on the caller's thread. The first to take the attempt finishes it.
+            attempt = self.direct_attempt
+            self.direct_attempt = None
         if attempt is not None:
             attempt.response = asyncio.get_running_loop().create_future()
             attempt.result = self._add_waiting_caller(attempt.number, attempt.url)
@@ -179,40 +176,38 @@ class UpdateOutboxSender:
             if deadline is not None:
                 await asyncio.wait({result}, timeout=deadline - asyncio.get_running_loop().time())
                 if not result.done():
-                    raise _build_timeout_error(was_sent=number in self._sent_numbers)
+                    raise _build_timeout_error(was_sent=number in self.sent_numbers)
             return await result
         finally:
-            self._remove_waiting_caller(number)
+            self.remove_waiting_caller(number)
 
-    def send_update_from_thread(
-        self, update: OperationWithEndpoint[Update], driver: HttpDriver
-    ) -> UpdateReceipt | None:
-        """Apply an update as `send_update_and_wait` does, but make the first attempt on the calling thread.
+    def allows_direct_attempt(self, url: str) -> bool:
+        """Return whether the calling thread may send the next update itself. The caller holds the outbox's lock."""
+        is_free = self._is_idle and not self._is_closed and not len(self.outbox)
+        # Ctrl+C ends the request, which is then repeated. So the server must recognize that.
+        return is_free and self._bundler.recognizes_retries(url)
 
-        The sender must be on the shared event loop, and `driver` must send the request directly.
+    def remove_waiting_caller(self, number: int) -> None:
+        """Forget a caller. If it has no outcome yet, withdraw its update unless that may have reached the broker."""
+        _, result = self._waiting_callers_by_update_number.pop(number, ("", None))
+        if result is None or (result.done() and not result.cancelled()):
+            return
+        if number not in self.sent_numbers and not self._is_closed:
+            self._withdraw(number)
+        else:
+            self._abandoned_numbers.add(number)
 
-        Returns:
-            The receipt, or None if nothing was done, because the update has to wait for its turn.
-        """
-        attempt = DirectAttempt()
-        try:
-            if (call := self._begin_attempt(attempt, update)) is None:
-                return None
-            response: HttpReply | Exception
-            try:
-                response = driver.run_flow(self._flows.request(call, "application/json"), attempt.interrupter)
-            except Exception as error:  # noqa: BLE001 - the sender judges it
-                response = error
-            return self._complete_attempt(attempt, response) or SHARED_EVENT_LOOP_THREAD.run(
-                self._hand_over_attempt(attempt, response)
-            )
-        except BaseException:  # such as Ctrl+C, at any of these lines
-            SHARED_EVENT_LOOP_THREAD.call_soon(partial(self._abandon_attempt, attempt))
-            raise
+    def build_request(self, queued: QueuedUpdate, before_body: Callable[[], None] | None = None) -> HttpRequestAction:
+        """Build the request for one update. `before_body` is called just before the update leaves."""
+        update = queued.update
+        url = self._failover.url_at_current_broker(update.url)
+        return build_update_request(
+            url, update.operation, update.http_method, self._flows.update_timeout_s, before_body
+        )
 
     async def wait_until_empty(self) -> None:
         """Wait until the outbox is empty."""
-        if len(self._outbox):
+        if len(self.outbox):
             self._start_if_idle()
             self._outbox_empty_event.clear()  # queuing does not clear it while the sender is busy
             await self._outbox_empty_event.wait()
@@ -226,8 +221,8 @@ class UpdateOutboxSender:
             UpdateUnconfirmed: The outbox is in memory, and still has updates that no caller is waiting for.
         """
         was_closed = self._is_closed
-        with self._outbox.lock:
-            if len(self._outbox):
+        with self.outbox.lock:
+            if len(self.outbox):
                 self._start_if_idle()
                 if not self._is_waiting_with_file and not was_closed:
                     self._safe_to_close_event.clear()  # as in `wait_until_empty`
@@ -248,12 +243,12 @@ class UpdateOutboxSender:
             if not result.done():
                 result.set_exception(ConnectionLost("this connection was closed before the update was applied"))
                 informed_numbers.add(number)
-        unsent_count = 0 if was_closed else len(self._outbox)
-        self._outbox.close()
-        if unsent_count and self._outbox.is_stored_in_file:
-            logger.warning("%d updates wait in %s for the next run", unsent_count, self._outbox.path)
+        unsent_count = 0 if was_closed else len(self.outbox)
+        self.outbox.close()
+        if unsent_count and self.outbox.is_stored_in_file:
+            logger.warning("%d updates wait in %s for the next run", unsent_count, self.outbox.path)
         elif (lost_count := unsent_count - len(informed_numbers)) > 0:
-            raise _build_loss_error(lost_count, was_sent=bool(self._sent_numbers - informed_numbers))
+            raise _build_loss_error(lost_count, was_sent=bool(self.sent_numbers - informed_numbers))
 
     def _raise_if_closed(self) -> None:
         if self._is_closed:
@@ -268,92 +263,6 @@ class UpdateOutboxSender:
         self._waiting_callers_by_update_number[number] = url, result
         return result
 
-    def _remove_waiting_caller(self, number: int) -> None:
-        """Forget a caller. If it has no outcome yet, withdraw its update unless that may have reached the broker."""
-        _, result = self._waiting_callers_by_update_number.pop(number, ("", None))
-        if result is None or (result.done() and not result.cancelled()):
-            return
-        if number not in self._sent_numbers and not self._is_closed:
-            self._withdraw(number)
-        else:
-            self._abandoned_numbers.add(number)
-
-    def _begin_attempt(self, attempt: DirectAttempt, update: OperationWithEndpoint[Update]) -> HttpRequestAction | None:
-        """Queue an update for the calling thread, and return its request. Return None if that thread must not send."""
-        with self._outbox.lock:
-            is_free = self._is_idle and not self._is_closed and not len(self._outbox)
-            # Ctrl+C ends the request, which is then repeated. So the server must recognize that.
-            if not is_free or not self._bundler.recognizes_retries(update.url):
-                return None
-            if not self._is_attempt_timer_set:
-                SHARED_EVENT_LOOP_THREAD.call_soon(partial(self._set_attempt_timer, self._settings.check_after_s))
-                self._is_attempt_timer_set = True
-            try:
-                queued = self._outbox.put(update, sync=False)
-            except KeyboardInterrupt:  # Python raises it when a write to the file returns
-                if (stored := self._outbox.peek_oldest_update()) is not None:
-                    self._outbox.remove(stored.sequence_number)
-                raise
-            attempt.number = queued.sequence_number
-            attempt.url = update.url
-            self._direct_attempt = attempt
-        return self._build_request(queued, partial(self._mark_attempt_sent, attempt))
-
-    def _mark_attempt_sent(self, attempt: DirectAttempt) -> None:
-        with self._outbox.lock:
-            if attempt.is_cancelled:
-                raise ConnectionSilent("the request was given up")
-            self._sent_numbers.add(attempt.number)
-
-    def _complete_attempt(self, attempt: DirectAttempt, response: HttpReply | Exception) -> UpdateReceipt | None:
-        """Remove a confirmed update and return its receipt, unless the sender has to deal with the attempt."""
-        if isinstance(response, Exception):
-            return None
-        receipt = read_confirmation(response.status, parse_json_object(response.body))
-        # Only the sender can learn from a receipt that the server is no broker, or that the broker is back.
-        if receipt is None or receipt.counts is None or self._liveness.has_offline_subscriber:
-            return None
-        with self._outbox.lock, suppress(ClientError):  # the sender reports a failure of the file
-            if self._direct_attempt is attempt:
-                # In this order, the sender completes a removal that Ctrl+C interrupts: it withdraws the update.
-                self._sent_numbers.discard(attempt.number)
-                self._outbox.remove(attempt.number)
-                self._direct_attempt = None
-                return receipt
-        return None
-
-    async def _hand_over_attempt(self, attempt: DirectAttempt, response: HttpReply | Exception) -> UpdateReceipt:
-        # The sender may have adopted the attempt already, as when it was late.
-        if attempt is self._direct_attempt:
-            self.start()
-        assert attempt.result is not None
-        attempt.set_response(response)
-        try:
-            return await attempt.result
-        finally:
-            self._remove_waiting_caller(attempt.number)
-
-    def _abandon_attempt(self, attempt: DirectAttempt) -> None:
-        if attempt is self._direct_attempt:
-            self.start()
-        attempt.set_response(ConnectionSilent("its caller was interrupted"))
-        self._remove_waiting_caller(attempt.number)
-
-    def _set_attempt_timer(self, delay_s: float) -> None:
-        asyncio.get_running_loop().call_later(delay_s, self._adopt_attempt_if_late)
-
-    def _adopt_attempt_if_late(self) -> None:
-        """Watch the direct attempts with one timer, because a timer for each would wake the event loop each time."""
-        with self._outbox.lock:
-            attempt = self._direct_attempt
-            if attempt is not None:
-                remaining_s = attempt.started_at + self._settings.check_after_s - time.monotonic()
-                if remaining_s > 0:
-                    self._set_attempt_timer(remaining_s)
-                    return
-                self.start()
-            self._is_attempt_timer_set = False
-
     async def _send_updates_forever(self) -> None:
         while True:
             try:
@@ -366,8 +275,8 @@ class UpdateOutboxSender:
     async def _send_next_update(self) -> None:
         self._withdrawn_numbers.clear()
         self._is_waiting_with_file = False
-        with self._outbox.lock:
-            queued = self._outbox.peek_oldest_update()
+        with self.outbox.lock:
+            queued = self.outbox.peek_oldest_update()
             # Under the same lock, so that a thread which queues an update after the look also sees the flag.
             self._is_idle = queued is None
         if queued is None:
@@ -379,8 +288,8 @@ class UpdateOutboxSender:
             return
         with suppress(_UpdateWithdrawn):
             self._report_update_outcome(queued, await self._send_update_with_retries(queued))
-            self._outbox.remove(queued.sequence_number)
-            self._sent_numbers.discard(queued.sequence_number)
+            self.outbox.remove(queued.sequence_number)
+            self.sent_numbers.discard(queued.sequence_number)
             self._abandoned_numbers.discard(queued.sequence_number)
 
     async def _send_update_with_retries(self, queued: QueuedUpdate) -> UpdateReceipt | Exception:
@@ -417,7 +326,7 @@ class UpdateOutboxSender:
                 )
                 logged_verdict = verdict
             self._failover.switch_to_next_broker()
-            if self._outbox.is_stored_in_file:
+            if self.outbox.is_stored_in_file:
                 self._is_waiting_with_file = True
                 self._safe_to_close_event.set()
             await self._liveness.retry_delay.sleep(backoff.next_delay_s())
@@ -454,7 +363,7 @@ class UpdateOutboxSender:
         if (refusal.status, refusal.code) != _NO_TOKEN_STATUS_AND_CODE:
             return False
         # A waiting caller gets the error anyway. A file keeps its updates for a run of the program that has a login.
-        if queued.sequence_number in self._waiting_callers_by_update_number or self._outbox.is_stored_in_file:
+        if queued.sequence_number in self._waiting_callers_by_update_number or self.outbox.is_stored_in_file:
             return False
         try:
             await self._driver.run_flow(SparqlRequestFlows(self._settings).probe_keys(url, queued.update.http_method))
@@ -470,10 +379,10 @@ class UpdateOutboxSender:
         # The numbers differ if the update of the adopted attempt has been withdrawn.
         if attempt is not None and attempt.number == queued.sequence_number:
             waited_s = time.monotonic() - attempt.started_at
-            size = len(self._build_request(queued).body)
+            size = len(self.build_request(queued).body)
             return await self._watch(attempt.wait_for_response(), url, queued.update.http_method, size, waited_s)
-        with self._outbox.lock:
-            bundle = self._bundler.choose_bundle(queued, self._outbox) if len(self._outbox) > 1 else [queued]
+        with self.outbox.lock:
+            bundle = self._bundler.choose_bundle(queued, self.outbox) if len(self.outbox) > 1 else [queued]
         if len(bundle) > 1:
             call = replace(
                 build_bundle_request(url, bundle),
@@ -484,15 +393,8 @@ class UpdateOutboxSender:
             if (reply := self._bundler.pop_reply(queued)) is not None:
                 return reply
         # This also follows a bundle without outcomes. If the broker has applied it, the key prevents a repetition.
-        call = self._build_request(queued, partial(self._mark_sent, [queued]))
+        call = self.build_request(queued, partial(self._mark_sent, [queued]))
         return await self._request(call, queued, detects_silence=detects_silence)
-
-    def _build_request(self, queued: QueuedUpdate, before_body: Callable[[], None] | None = None) -> HttpRequestAction:
-        update = queued.update
-        url = self._failover.url_at_current_broker(update.url)
-        return build_update_request(
-            url, update.operation, update.http_method, self._flows.update_timeout_s, before_body
-        )
 
     async def _request(self, call: HttpRequestAction, oldest: QueuedUpdate, *, detects_silence: bool) -> HttpReply:
         response = self._driver.run_flow(self._flows.request(call, "application/json"))
@@ -510,13 +412,13 @@ class UpdateOutboxSender:
     def _mark_sent(self, bundle: list[QueuedUpdate]) -> None:
         # A caller may have given up while the request waited for its token or its connection.
         self._raise_if_withdrawn(bundle)
-        self._sent_numbers.update(queued.sequence_number for queued in bundle)
+        self.sent_numbers.update(queued.sequence_number for queued in bundle)
 
     def _raise_if_withdrawn(self, bundle: list[QueuedUpdate]) -> None:
         for queued in bundle:
             # A cancelled caller runs only in the next iteration of the event loop.
             _, result = self._waiting_callers_by_update_number.get(queued.sequence_number, ("", None))
-            if result is not None and result.cancelled() and queued.sequence_number not in self._sent_numbers:
+            if result is not None and result.cancelled() and queued.sequence_number not in self.sent_numbers:
                 self._withdraw(queued.sequence_number)
             if queued.sequence_number in self._withdrawn_numbers:
                 raise _UpdateWithdrawn
@@ -539,10 +441,10 @@ class UpdateOutboxSender:
         return verdict if self._is_triplewire_broker_by_url.get(url, True) else verdict_by_status
 
     def _withdraw(self, number: int) -> None:
-        self._outbox.remove(number)
+        self.outbox.remove(number)
         self._withdrawn_numbers.add(number)
-        self._sent_numbers.discard(number)
-        if not len(self._outbox):  # wake the waiters now, because the current attempt has no update left
+        self.sent_numbers.discard(number)
+        if not len(self.outbox):  # wake the waiters now, because the current attempt has no update left
             self._outbox_empty_event.set()
             self._safe_to_close_event.set()
             self._liveness.retry_delay.interrupt()

@@ -10,7 +10,7 @@ from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from triplewire.broker.dataset.dataset_id import ensure_dataset_id
+from triplewire.broker.dataset.directory.dataset_id import ensure_dataset_id
 from triplewire.broker.errors import BrokerError, ClientError, ConnectionLost
 from triplewire.broker.runtime.memory import measure_available_bytes
 from triplewire.clients.commands.common import format_count, warn_of_expired_times

@@ -15,7 +15,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
-from triplewire.broker.dataset.epochs import JournalEpochHistory
+from triplewire.broker.dataset.directory.epochs import JournalEpochHistory
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.reader import JournalReader
 from triplewire.broker.journal.record import RECORD_HEADER, JournalRecord

@@ -146,7 +146,7 @@ def test_unsent_updates_stay_in_file_for_next_run(tmp_path):
 
     with connect(unreachable_url, outbox=tmp_path / "out", settings=settings) as app:
         app.send("INSERT DATA { <urn:a> <urn:n> 2 }")
-        assert len(app._async_connection._update_sender._outbox) == 2
+        assert len(app._async_connection._update_sender.outbox) == 2
 
 
 @pytest.mark.slow

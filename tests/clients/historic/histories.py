@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyoxigraph import Literal, NamedNode, Quad
 
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.dataset.epochs import JournalEpochHistory
+from triplewire.broker.dataset.directory.epochs import JournalEpochHistory
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.model import QuadDelta
 

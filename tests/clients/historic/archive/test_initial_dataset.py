@@ -11,7 +11,7 @@ from pyoxigraph import Literal, Quad, RdfFormat
 
 from tests.clients.historic.histories import P
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.dataset.epochs import JournalEpochHistory
+from triplewire.broker.dataset.directory.epochs import JournalEpochHistory
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.segment import list_segment_start_sequences
 from triplewire.broker.journal.snapshot_writer import write_snapshot_draft
