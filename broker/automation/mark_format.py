@@ -31,7 +31,7 @@ from pyoxigraph import Literal, NamedNode, Quad, Triple
 from triplewire.broker.model import QuadMatcher, Row, Term
 from triplewire.broker.model.derived_graphs import HANDLED_GRAPH
 
-from .rounding import list_close_roundings, list_neighbors, round_row
+from .rounding import list_close_roundings, list_rows_with_adjacent_sums, round_row
 from .trigger_update import TriggerUpdate
 
 _PREFIX = f"{HANDLED_GRAPH.value}:"
@@ -180,8 +180,8 @@ class UnclaimedMarks:
                 if entry := self.claim(full_digest):
                     return entry
         if self._unrounded_count:  # versions up to 2.0 stored no rounded digest
-            for neighbor in list_neighbors(row, self._summed_columns):
-                if entry := self.claim(self._format.digest_row(neighbor)):
+            for adjacent_row in list_rows_with_adjacent_sums(row, self._summed_columns):
+                if entry := self.claim(self._format.digest_row(adjacent_row)):
                     return entry
         return None
 

@@ -19,7 +19,7 @@ from triplewire.broker.model import Row, Term
 from triplewire.broker.sparql.expressions.numbers import DOUBLE, FLOAT, format_floating_point, parse_number
 
 _SIGNIFICANT_DIGITS = {DOUBLE: 12, FLOAT: 6}  # part of the stored format of marks
-_MAX_NEIGHBORS = 300
+_MAX_ADJACENT_ROWS = 300
 
 
 def round_row(row: Row, summed_columns: Sequence[int]) -> Row | None:
@@ -39,7 +39,7 @@ def list_close_roundings(row: Row, summed_columns: Sequence[int]) -> Iterator[Ro
     return _combine(row, choices)
 
 
-def list_neighbors(row: Row, summed_columns: Sequence[int]) -> Iterator[Row]:
+def list_rows_with_adjacent_sums(row: Row, summed_columns: Sequence[int]) -> Iterator[Row]:
     """Yield the solutions whose sums are the nearest other doubles, to find a mark that lacks a rounded digest."""
     sums = {
         column: value for column, (term, value) in _read_sums(row, summed_columns).items() if term.datatype == DOUBLE
@@ -47,11 +47,11 @@ def list_neighbors(row: Row, summed_columns: Sequence[int]) -> Iterator[Row]:
     choices = {}
     for column, value in sums.items():
         values, lower, upper = [value], value, value
-        for _ in range(int(_MAX_NEIGHBORS ** (1 / len(sums))) // 2):
+        for _ in range(int(_MAX_ADJACENT_ROWS ** (1 / len(sums))) // 2):
             lower, upper = math.nextafter(lower, -math.inf), math.nextafter(upper, math.inf)
             values += filter(math.isfinite, (lower, upper))
         choices[column] = [format_floating_point(each, repr(each), DOUBLE) for each in values]
-    return islice(_combine(row, choices), _MAX_NEIGHBORS)
+    return islice(_combine(row, choices), _MAX_ADJACENT_ROWS)
 
 
 def _read_sums(row: Row, summed_columns: Sequence[int]) -> dict[int, tuple[Literal, float]]:

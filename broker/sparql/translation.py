@@ -36,7 +36,7 @@ from .workarounds.datasets import BasicGraphPatternRewriter
 from .workarounds.functions import rewrite_count_of_solutions
 from .workarounds.graphs import rename_shadowing_variables, rewrite_group_in_graph
 from .workarounds.minus import MinusRewriter
-from .workarounds.operands import affects_operands, hide_marker_graphs
+from .workarounds.operands import hide_marker_graphs, may_be_long_number_or_datatype
 from .workarounds.regex import ConstantPattern, list_pattern_placeholders, translate_pattern_constants
 from .workarounds.services import rewrite_service
 
@@ -185,7 +185,7 @@ def translate_pattern_for_oxigraph(
 
 
 def _affects_translation(constant: str) -> bool:
-    return constant in FUNCTIONS or affects_operands(constant)
+    return constant in FUNCTIONS or may_be_long_number_or_datatype(constant)
 
 
 def _read_figures(

@@ -188,7 +188,7 @@ class PlanWriter:
         return f"GRAPH {graph} {{ {text} }}"
 
     def _mark_graph_scan(self, pattern: Pattern, text: str, known_variables: Collection[str]) -> str:
-        """Mark the text of a pattern for which Oxigraph may read much of the default graph in vain."""
+        """Mark the text of a pattern for which Oxigraph may needlessly read much of the default graph."""
         subject, path, object_ = pattern.triple
         name = pattern.graph_name
         if self._scanned_storage is None or not isinstance(name, str) or not isinstance(path, tree.PredicatePath):

@@ -45,7 +45,7 @@ _LONG_NUMBER_TOKEN_PATTERN = re.compile(f"""["']*+[-+.0-9]{{{MIN_LONG_NUMBER_CHA
 _DATATYPE_ENDINGS = tuple(f"#{name}>" for name in XSD_DATATYPE_NAMES)
 
 
-def affects_operands(constant: str) -> bool:
+def may_be_long_number_or_datatype(constant: str) -> bool:
     """Check whether a constant, as the client wrote it, may be a long number, a datatype or the IRI of a cast."""
     if constant[0] == "<":
         return constant.endswith(_DATATYPE_ENDINGS) or "\\" in constant or WRAPPER_PREFIX in constant

@@ -22,7 +22,7 @@ from .patterns import GroupContext
 
 
 def may_call_service(translated_text: str) -> bool:
-    """Return whether a translation may have a SERVICE. A string constant can make the answer true in vain."""
+    """Return whether a translation may have a SERVICE. The word inside a string constant is a false positive."""
     return " SERVICE " in translated_text  # A translation has its keywords in uppercase, and between spaces.
 
 

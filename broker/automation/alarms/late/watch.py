@@ -69,12 +69,14 @@ class LateWatch:
             for name, rule in self._rules.items():
                 if value_count := self._count_values(name, plan.effects[late_indexes[-1]]):
                     keys = rule.late.notes.find_keys(slot, match_quads) if rule.late and value_count == 1 else None
-                    is_judged = keys is not None and self._add_notes(notes, rule, keys, late_times, stored_time)
+                    is_judged = keys is not None and self._note_late_period(
+                        notes, rule, keys, late_times, stored_time
+                    )
                     if not (is_judged or is_overlap or elements.repeats_past or elements.may_be_applied):
                         self.warn(name, f"{slot[0]!s:.200}")
         return notes
 
-    def _add_notes(
+    def _note_late_period(
         self,
         notes: set[Quad],
         rule: WatchedRule,
@@ -82,7 +84,7 @@ class LateWatch:
         times: list[datetime],
         stored_time: datetime,
     ) -> bool:
-        """Note the times that are not too late, and return whether that is all of them."""
+        """Add the notes that make a rule judge some late readings, and return whether no reading was too late."""
         late = rule.late
         assert late is not None
         if recent_times := [time for time in times if stored_time - time <= late.max_lateness]:
