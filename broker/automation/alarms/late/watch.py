@@ -69,9 +69,7 @@ class LateWatch:
             for name, rule in self._rules.items():
                 if value_count := self._count_values(name, plan.effects[late_indexes[-1]]):
                     keys = rule.late.notes.find_keys(slot, match_quads) if rule.late and value_count == 1 else None
-                    is_judged = keys is not None and self._note_late_period(
-                        notes, rule, keys, late_times, stored_time
-                    )
+                    is_judged = keys is not None and self._note_late_period(notes, rule, keys, late_times, stored_time)
                     if not (is_judged or is_overlap or elements.repeats_past or elements.may_be_applied):
                         self.warn(name, f"{slot[0]!s:.200}")
         return notes
