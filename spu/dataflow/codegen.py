@@ -170,9 +170,7 @@ class Compiler:
         writer = _FunctionWriter(self, "run, rows, out")
         writer.write("spend(len(rows))")
         writer.write_loop(start, "rows", is_free=True, suffix=", weight")
-        writer.write_items(join_items, head)
-        writer.write(f"key = {writer.format_row(head)}; out[key] = out.get(key, 0) + weight")
-        return self._define(writer.finish("{}"))  # type: ignore[no-any-return]  # the code has this signature
+        return self._finish_join(writer, join_items, head)
 
     def compile_join_from(
         self, origin: JoinItem, changed_rows: Lookup, join_items: Iterable[JoinItem], head: Sequence[Slot]
@@ -183,7 +181,10 @@ class Compiler:
         """
         writer = _FunctionWriter(self, "run, rows, out")
         writer.write_origin(origin, changed_rows)
-        writer.write_items([JoinItem(changed_rows, NEW), *join_items], head)
+        return self._finish_join(writer, [JoinItem(changed_rows, NEW), *join_items], head)
+
+    def _finish_join(self, writer: _FunctionWriter, items: Iterable[JoinItem], head: Sequence[Slot]) -> JoinFunction:
+        writer.write_items(items, head)
         writer.write(f"key = {writer.format_row(head)}; out[key] = out.get(key, 0) + weight")
         return self._define(writer.finish("{}"))  # type: ignore[no-any-return]  # the code has this signature
 

@@ -49,10 +49,7 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
-from dataclasses import dataclass, field
 from typing import NamedTuple
-
-from pyoxigraph import Quad
 
 from triplewire.broker.errors import BackgroundPreferred, BrokerError, CannotRunOnCore, TooManyRowsForCore
 from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Row, Term, new_row_counter
@@ -60,16 +57,18 @@ from triplewire.broker.model.deltas import ChangedQuads
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.spu.analysis.analysis import QueryAnalyzer, ResultOrder
 from triplewire.spu.deadline_heap import DeadlineHeap
-from triplewire.spu.instances import ParameterValue, QueryTemplateInstance
+from triplewire.spu.instances import QueryTemplateInstance
 from triplewire.spu.mistakes import InconsistentState, report_mistake
 from triplewire.spu.pattern_index import AnchoredPattern
 from triplewire.spu.units.unit import BackgroundLoad, Spu, StateUnavailable, order_stored_rows
 from triplewire.spu.watch_list import WatchList
 
+from . import start_costs
 from .anchors import list_anchored_patterns
 from .blind_spots import BlindSpots
 from .description import choose_label, describe_plan
 from .loading import StateLoader
+from .missed_writes import MissedWrites
 from .network import Network
 from .operators.deadlines import DeadlineOperator
 from .operators.operator import QueryState, RowBag
@@ -85,40 +84,12 @@ from .rules import DeadlineStage, PathSource, Plan, QuadSource, RankingStage, So
 from .run import DUE_TIMESTAMPS, Allowance, Run
 from .tables import QuadTable
 
-_MAX_INITIAL_STEPS = 5000  # for the rules of a new instance, and for its paths; after that the store is faster
-_MAX_INITIAL_SCAN_STEPS = 1000  # the same if the rules start with a whole class or predicate
-_MAX_LATER_INITIAL_STEPS = 30_000  # for a later instance, which finds much in the caches, while that mostly suffices
-_QUADS_PER_ATTEMPTED_STEP = 100  # in the background; a failed attempt costs a fraction of the store's evaluation
 _MAX_UNCOUNTED_QUADS = 20  # in a larger write, only the quads that the plan reads raise its limits
-_MAX_MISSED_QUADS = 50_000  # applying these stops the core for about half a second
 # Join orders depend on the number of instances, so the rules are compiled again when that has changed by this factor.
 _RECOMPILATION_FACTOR = 4
 # An instance that is given up is evaluated before and after the write, and is loaded again when it returns.
 _LOADS_PER_ABANDONMENT = 3
 _STEPS_PER_PATH_STEP = 50  # for the rules, if their steps are limited
-
-
-@dataclass(slots=True)
-class _MissedWrites:
-    """The net change of the quads since the snapshot from which an instance's state is being loaded.
-
-    `is_complete` becomes false if the quads are too many, or if NOW() has changed. The loaded state is then useless.
-    """
-
-    inserted: set[Quad] = field(default_factory=set)
-    deleted: set[Quad] = field(default_factory=set)
-    is_complete: bool = True
-
-    def add(self, inserted: Iterable[Quad], deleted: Iterable[Quad]) -> None:
-        for quads, added, undone in ((inserted, self.inserted, self.deleted), (deleted, self.deleted, self.inserted)):
-            for quad in quads if self.is_complete else ():
-                if quad in undone:
-                    undone.remove(quad)
-                elif len(self.inserted) + len(self.deleted) < _MAX_MISSED_QUADS:
-                    added.add(quad)
-                else:
-                    self.is_complete = False
-                    break
 
 
 class _LoadedQuery(NamedTuple):
@@ -155,10 +126,8 @@ class DataflowSpu(Spu):
         self._has_deadline_stages = any(isinstance(stage, DeadlineStage) for stage in plan.stages)
         self._deadlines = DeadlineHeap[ParameterRow]()
         self._compiled_instance_count = 0
-        self._load_times_s: dict[tuple[ParameterValue, ...], float] = {}
-        self._total_load_s = 0.0
-        self._rule_start_balance = 0  # the later instances that the rules have started, less those that they have not
-        self._missed_writes: dict[QueryTemplateInstance, _MissedWrites] = {}
+        self._start_costs = start_costs.StartCosts()
+        self._missed_writes: dict[QueryTemplateInstance, MissedWrites] = {}
         self._errors: dict[QueryTemplateInstance, BrokerError] = {}
 
     # --- instances ----------------------------------------------------------------------------------------------
@@ -173,7 +142,7 @@ class DataflowSpu(Spu):
         ):
             self._start_running(instance)
         else:
-            self._missed_writes[instance] = _MissedWrites()
+            self._missed_writes[instance] = MissedWrites()
 
     def start_without_results(self, instance: QueryTemplateInstance, dataset: DatasetView) -> None:
         """Complete the start of an added instance that has neither operators nor windows. Raises BrokerError."""
@@ -197,7 +166,7 @@ class DataflowSpu(Spu):
             if not row.instances:
                 self._parameters.remove(row)
                 self._paths.remove(row.values)
-                self._total_load_s -= self._load_times_s.pop(row.values, 0.0)
+                self._start_costs.remove(row.values)
                 self._deadlines.set_deadline(row, None)
                 self._network.state_row_count -= 0 if row.state is None else row.state.counted_size
         self._stop_if_unused()
@@ -320,28 +289,24 @@ class DataflowSpu(Spu):
         values, started_at = instance.parameter_values, self._read_clock()
         with suppress(BrokerError):
             if not self._paths.has(values):
-                self._paths.install(values, self._paths.load(values, dataset, None, _MAX_INITIAL_STEPS))
+                self._paths.install(values, self._paths.load(values, dataset, None, start_costs.MAX_INITIAL_STEPS))
             run = Run.start(dataset, self._network.budget)
-            run.budget.restart(self._choose_initial_steps(program))
-            self._rule_start_balance -= bool(self._parameters.rows)
+            run.budget.restart(self._start_costs.choose_steps(is_selective=program.is_selective))
             if self._paths.state.is_stale:
                 raise CannotRunOnCore("the next write loads the paths again")
-            state = program.create_state(query, ParameterRow(values), run, use_store=False)
+            state = None
+            try:
+                state = program.create_state(query, ParameterRow(values), run, use_store=False)
+            finally:
+                self._start_costs.record_attempt(has_succeeded=state is not None)
             if sum(state.results.counts.values()) <= self._network.limits.result_rows:
                 loaded = self._add_indexes(self._wrap_state(instance, state, dataset), instance, dataset, None)
-                self._rule_start_balance += 2 * bool(self._parameters.rows)
                 loaded = loaded._replace(load_s=self._read_clock() - started_at)
                 return self.install_initial_state(instance, loaded, dataset)
         if values not in self._parameters.rows:
             self._paths.remove(values)
         self._stop_if_unused()
         return None
-
-    def _choose_initial_steps(self, program: Program) -> int:
-        if not program.is_selective:
-            return _MAX_INITIAL_SCAN_STEPS
-        is_worthwhile = self._parameters.rows and self._rule_start_balance >= -1
-        return _MAX_LATER_INITIAL_STEPS if is_worthwhile else _MAX_INITIAL_STEPS
 
     def _wrap_state(self, instance: QueryTemplateInstance, state: QueryState, dataset: DatasetView) -> _LoadedQuery:
         """Complete a state that was computed without the store's results for the query."""
@@ -395,8 +360,8 @@ class DataflowSpu(Spu):
         row = self._parameters.rows.get(values)
         if self.plan.stages and row is not None and instance in row.instances:
             return _LoadedQuery(query, dataset.evaluate(query) if self._needs_sorting(query) else None, None)
-        steps = 0 if background is None or background.is_return else background.quad_count // _QUADS_PER_ATTEMPTED_STEP
-        if background is not None and steps > _MAX_INITIAL_STEPS and self._try_validate(query, dataset):
+        steps = 0 if background is None else start_costs.choose_background_steps(background)
+        if background is not None and steps and self._try_validate(query, dataset):
             state = loader.try_rules(query, values, dataset, background, steps)
             if state is not None:
                 return self._wrap_state(instance, state, dataset)
@@ -473,9 +438,7 @@ class DataflowSpu(Spu):
                 self._paths.remove(instance.parameter_values)
             self._stop_if_unused()
             raise
-        if instance.parameter_values not in self._load_times_s:
-            self._load_times_s[instance.parameter_values] = loaded.load_s
-            self._total_load_s += loaded.load_s
+        self._start_costs.add(instance.parameter_values, loaded.load_s)
 
     def _catch_up(
         self, instance: QueryTemplateInstance, row: ParameterRow, loaded: _LoadedQuery, dataset: DatasetView
@@ -500,7 +463,7 @@ class DataflowSpu(Spu):
                 program = stack.enter_context(closing(self._create_program(paths)))
             run = Run.start(dataset, self._network.budget)
             run.changed_keys = self._network.changed_tables
-            outcome = self._run_program(program, paths, run, allowance, row, loaded.load_s)
+            outcome = self._run_program(program, paths, run, allowance, only=row, load_s=loaded.load_s)
             if (error := outcome.errors.get(row)) is not None:
                 raise error if isinstance(error, CannotRunOnCore) else StateUnavailable(error.description)
         return outcome.changes.get(row, [])
@@ -604,12 +567,13 @@ class DataflowSpu(Spu):
             deadlines = (each.next_deadline_ns for each in row.state.operators if isinstance(each, DeadlineOperator))
             self._deadlines.set_deadline(row, min(filter(None, deadlines), default=None))
 
-    def _run_program(  # noqa: PLR0917 - only the two callers in this class pass them
+    def _run_program(
         self,
         program: Program,
         paths: PathState,
         run: Run,
         allowance: Allowance,
+        *,
         only: ParameterRow | None,
         load_s: float,
     ) -> Outcome:
@@ -640,7 +604,8 @@ class DataflowSpu(Spu):
         """Run the program, and return the changes of the results."""
         allowance = self._network.limits.grant_allowance(quad_count, len(self._parameters.rows))
         assert self._program is not None, "the SPU has instances"
-        outcome = self._run_program(self._program, self._paths.state, run, allowance, None, self._total_load_s)
+        load_s = self._start_costs.total_load_s
+        outcome = self._run_program(self._program, self._paths.state, run, allowance, only=None, load_s=load_s)
         self._network.trim_caches()
         if outcome.errors:
             for row in [row for row, error in outcome.errors.items() if isinstance(error, InconsistentState)]:

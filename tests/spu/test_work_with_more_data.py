@@ -13,7 +13,7 @@ from support.counting_core import CountingCore
 from support.growth import GROWTH, count_work, observation, toggle
 from support.window_queries import WINDOW_FORMS, WINDOW_SPELLINGS, list_reading_triples, write_window_query
 
-from triplewire.spu.dataflow import tables, unit
+from triplewire.spu.dataflow import start_costs, tables
 
 
 def build_tree(size, name="n"):
@@ -81,7 +81,7 @@ MAXIMUM = "{ SELECT ?s KEY (MAX(?u) AS ?t) { ?p EXTRA :at ?u ; BY ?s } GROUP BY 
 )
 def test_latest_observations_do_not_grow_with_the_number_of_sensors(monkeypatch, where, sensor, extra, by):
     monkeypatch.setattr(tables, "MAX_CACHED_BUCKET_SIZE", 2)  # the sizes of all buckets are unknown, as in large data
-    monkeypatch.setattr(unit, "_MAX_INITIAL_STEPS", 0)  # or only the smaller dataset would start with full caches
+    monkeypatch.setattr(start_costs, "MAX_INITIAL_STEPS", 0)  # or only the smaller dataset would start with full caches
     where = where.replace("EXTRA", extra).replace("BY ?s ;", f"{by} ?s ;").replace("; BY", f"; {by}")
     work = []
     for count in (6, 6 * GROWTH):

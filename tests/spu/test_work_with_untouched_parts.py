@@ -9,7 +9,7 @@ import pytest
 from support.counting_core import CountingCore
 from support.plans import plan_text
 
-from triplewire.spu.dataflow import unit
+from triplewire.spu.dataflow import start_costs
 from triplewire.spu.dataflow.cost_warnings import find_cost_warnings
 
 ROOM_SIZE = 4
@@ -114,7 +114,7 @@ CASES = dict.fromkeys(
 
 @pytest.fixture(autouse=True)
 def _load_from_store(monkeypatch):
-    monkeypatch.setattr(unit, "_MAX_INITIAL_STEPS", 0)  # or only the smaller case would be loaded by the rules
+    monkeypatch.setattr(start_costs, "MAX_INITIAL_STEPS", 0)  # or only the smaller case would be loaded by the rules
 
 
 @pytest.mark.quick_cases(3)

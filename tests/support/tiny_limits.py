@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from triplewire.broker.model import deltas
 from triplewire.broker.sparql.expressions import sums
-from triplewire.spu.dataflow import codegen, detours, functions, network, run, tables, unit
+from triplewire.spu.dataflow import codegen, detours, functions, network, run, start_costs, tables
 from triplewire.spu.dataflow import deltas as rule_deltas
 from triplewire.spu.dataflow.operators import group_reader, ranking, slicing, totals
 from triplewire.spu.dataflow.paths import search, shared
@@ -46,7 +46,7 @@ def set_tiny_limits(monkeypatch):
         (shared, "_FREE_GROWTH", 2),
         (functions, "_MAX_SINGLE_QUESTIONS", 1),
         (functions, "_MAX_REMEMBERED_VALUES", 4),
-        (unit, "_MAX_INITIAL_STEPS", 150),
-        (unit, "_MAX_LATER_INITIAL_STEPS", 300),
+        (start_costs, "MAX_INITIAL_STEPS", 150),
+        (start_costs, "_MAX_LATER_INITIAL_STEPS", 300),
     ]:
         monkeypatch.setattr(module, name, value)

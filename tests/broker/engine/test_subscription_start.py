@@ -23,7 +23,7 @@ from triplewire.broker.errors import DeadlineExceeded
 from triplewire.broker.model import ClockTick, OffloadedTaskDone, Query, SnapshotPurpose, Update
 from triplewire.broker.readers import pool
 from triplewire.broker.store import evaluator
-from triplewire.spu.dataflow import codegen, loading, unit
+from triplewire.spu.dataflow import codegen, loading, start_costs
 from triplewire.spu.dataflow.program import Program
 from triplewire.spu.units.naive import NaiveSpu
 
@@ -183,8 +183,8 @@ def test_client_whose_state_times_out_waits_only_briefly_for_a_full_evaluation( 
 
 
 def test_rules_load_a_query_about_one_resource_in_the_background_too(broker, monkeypatch):
-    monkeypatch.setattr(unit, "_MAX_INITIAL_STEPS", 0)
-    monkeypatch.setattr(unit, "_QUADS_PER_ATTEMPTED_STEP", 1)
+    monkeypatch.setattr(start_costs, "MAX_INITIAL_STEPS", 0)
+    monkeypatch.setattr(start_costs, "_QUADS_PER_ATTEMPTED_STEP", 1)
     subscribe(broker, "SELECT ?v { :s1 :made+ ?o . ?o :v ?v }", "SELECT (SUM(?v) AS ?sum) { ?o :by :s1 ; :v ?v }")
     broker.take(Update(f"{PROLOGUE}DELETE DATA {{ {observation(1, 2)} }} ; INSERT DATA {{ {observation(1, 9)} }}"))
     with monkeypatch.context() as patch:

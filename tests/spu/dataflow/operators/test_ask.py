@@ -10,7 +10,7 @@ from support.counting_core import CountingCore
 from support.growth import count_work, toggle
 from support.limited_core import LimitedCore
 
-from triplewire.spu.dataflow import unit
+from triplewire.spu.dataflow import start_costs
 from triplewire.spu.dataflow.operators import ask
 
 HOT = "ASK { ?s :v ?v FILTER(?v > 30) }"
@@ -56,8 +56,8 @@ def test_answer_is_right_while_solutions_come_and_go(monkeypatch, where, is_load
 
 @pytest.mark.slow
 def test_start_does_not_count_all_solutions(monkeypatch):
-    monkeypatch.setattr(unit, "_MAX_INITIAL_STEPS", 0)
-    monkeypatch.setattr(unit, "_MAX_INITIAL_SCAN_STEPS", 0)
+    monkeypatch.setattr(start_costs, "MAX_INITIAL_STEPS", 0)
+    monkeypatch.setattr(start_costs, "_MAX_INITIAL_SCAN_STEPS", 0)
     core = CountingCore(list_sensors(range(400)))
     core.subscribe("ASK { ?a :in ?r . ?b :in ?r . ?c :in ?r . ?d :in ?r . ?e :in ?r }")  # 40 billion solutions
     core.assert_results_are_current()

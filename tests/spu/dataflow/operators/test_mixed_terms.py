@@ -15,7 +15,7 @@ from support.tiny_limits import set_tiny_limits
 
 from triplewire.broker.model import Query
 from triplewire.broker.sparql.sort_keys import encode_term
-from triplewire.spu.dataflow import unit
+from triplewire.spu.dataflow import start_costs
 
 RANKINGS = [
     "SELECT ?s ?v { ?s :v ?v } ORDER BY ?v ?s",
@@ -63,7 +63,7 @@ def check_seed(seed, tally):
 def test_results_with_mixed_terms_agree_with_a_new_evaluation(monkeypatch, caplog, has_small_reserves):
     if has_small_reserves:
         set_tiny_limits(monkeypatch)
-        monkeypatch.setattr(unit, "_MAX_INITIAL_SCAN_STEPS", 0)  # so that the store loads the state
+        monkeypatch.setattr(start_costs, "_MAX_INITIAL_SCAN_STEPS", 0)  # so that the store loads the state
     tally, count = Counter(), examples(400)
     for seed in range(count):
         check_seed(seed, tally)
