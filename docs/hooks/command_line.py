@@ -57,17 +57,24 @@ def command_line_page() -> str:
     common_options = _find_common_options(contexts)
     shared_options = {_COMMON_SECTION: common_options}
     for context in contexts:
+        for heading, options in group_option_help(context).items():
+            if heading != OWN_OPTIONS_SECTION:
+                shared_options.setdefault(heading, {}).update(options)
+    for context in contexts:
         blocks += [f"## {context.info_name}", *_render_description(context)]
         sections = group_option_help(context)
         own_options = dict(sections.pop(OWN_OPTIONS_SECTION, ()))
         common_names = [name for name, text in own_options.items() if common_options.get(name) == text]
         if descriptions := {name: text for name, text in own_options.items() if name not in common_names}:
             blocks.append(_render_options(descriptions))
-        if common_names:
-            blocks.append(_render_references(_COMMON_SECTION, common_names))
+        references = [_render_reference(_COMMON_SECTION, name) for name in common_names]
         for heading, options in sections.items():
-            shared_options.setdefault(heading, {}).update(options)
-            blocks.append(_render_references(heading, [name for name, _ in options]))
+            if len(options) == len(shared_options[heading]) > 1:
+                references.append(f"those of {_render_link(heading)}")
+            else:
+                references += [_render_reference(heading, name) for name, _ in options]
+        if references:
+            blocks.append(f"Shared options: {', '.join(references)}.")
     blocks.append("## Shared options")
     for heading, descriptions in shared_options.items():
         blocks += [f"### {heading}", _render_options(descriptions)]
@@ -111,8 +118,10 @@ def _render_options(descriptions: dict[str, str]) -> str:
     return render_table(("option", "meaning"), rows)
 
 
-def _render_references(heading: str, names: list[str]) -> str:
-    return f"{_render_link(heading)}: {', '.join(map(_render_option_name, names))}."
+def _render_reference(heading: str, name: str) -> str:
+    """Render an option's flags, without its argument, as a link to the section that describes the option."""
+    flags = ", ".join(word.rstrip(",") for word in name.split() if word.startswith("-"))
+    return _render_link(heading, f"`{flags}`")
 
 
 def _render_option_name(name: str) -> str:
@@ -120,5 +129,5 @@ def _render_option_name(name: str) -> str:
     return f"`{name.replace('|', ', ')}`"
 
 
-def _render_link(heading: str) -> str:
-    return f"[{heading}](#{heading.lower().replace(' ', '-')})"
+def _render_link(heading: str, text: str = "") -> str:
+    return f"[{text or heading}](#{heading.lower().replace(' ', '-')})"

@@ -30,15 +30,40 @@ _COMMON_PARAMETERS = {
     "settings": "Timeouts, limits and TLS options.",
     "authorization": "`ClientCredentials`, or a function that returns a bearer token without blocking.",
     "identity": "The identity to get tokens for, if `authorization` is not given.",
+    "query": "The name of a query in the profile, or SPARQL text.",
+    "update": "The name of an update in the profile, or SPARQL text.",
+    "query_id": "The name of the query in the profile.",
+    "update_id": "The name of the update in the profile.",
+    "transport": "An httpx transport to send the requests with.",
     "values": "Values for the variables of the query or update.",
     "**bindings": "More values, which override those in `values`.",
 }
 _COMMON_DESCRIPTIONS = {
     *_COMMON_PARAMETERS.values(),
+    "Timeouts and limits.",
+    "Timeouts, retries and TLS options.",
+    "`ClientCredentials`, or a function that returns a bearer token.",
+    "httpx transport, for tests.",
     "Values for the query's variables.",
     "Values for the update's variables.",
     "The values by variable name.",
     "More values, which take precedence over `values`.",
+}
+_COMMON_ERRORS_INTRODUCTION = "So do these errors:"
+_COMMON_ERRORS = {
+    "ProfileError": "The profile is invalid, or a value is missing or invalid.",
+    "BrokerRefused": "The broker refused the request.",
+    "ConnectionLost": "The broker is unreachable, or did not respond in time.",
+}
+_COMMON_ERROR_DESCRIPTIONS = {
+    *_COMMON_ERRORS.values(),
+    "The profile is invalid.",
+    "A value is missing or invalid.",
+    "The broker refused the query.",
+    "The broker refused the subscription.",
+    "The broker refused the update.",
+    "The broker is unreachable, or sent no initial results in time.",
+    "The broker did not confirm in time.",
 }
 
 _OTHER_TERMS = """## Other terms
@@ -136,6 +161,8 @@ def python_page() -> str:
         render_table(("topic", "names"), index),
         _COMMON_PARAMETERS_INTRODUCTION,
         render_table(("parameter", "meaning"), [(f"`{name}`", text) for name, text in _COMMON_PARAMETERS.items()]),
+        _COMMON_ERRORS_INTRODUCTION,
+        render_table(("raises", "when"), [(f"`{name}`", text) for name, text in _COMMON_ERRORS.items()]),
     ]
     for section, paths in NAMES_BY_SECTION.items():
         blocks.append(f"## {section}")
@@ -316,12 +343,26 @@ def _render_docstring(definition: Any) -> Iterator[str]:
                 if rows := [(f"`{entry.name}`", escape_markdown(entry.description)) for entry in entries]:
                     yield render_table((kind.removesuffix("s"), "meaning"), rows)
             case "raises":
-                rows = [(f"`{entry.annotation}`", escape_markdown(entry.description)) for entry in section.value]
-                yield render_table(("raises", "when"), rows)
+                yield from _render_errors(section.value)
             case "returns" | "yields":
                 yield f"**{kind.capitalize()}:** {escape_markdown(section.value[0].description)}"
             case _:
                 raise ValueError(f"{definition.path}: cannot render a docstring section of kind {kind}")
+
+
+def _render_errors(entries: list[Any]) -> Iterator[str]:
+    """Yield the names of the errors that the introduction describes, and a table of the others."""
+    common_names = []
+    rows = []
+    for entry in entries:
+        if entry.description in _COMMON_ERROR_DESCRIPTIONS:
+            common_names.append(f"`{entry.annotation}`")
+        else:
+            rows.append((f"`{entry.annotation}`", escape_markdown(entry.description)))
+    if common_names:
+        yield f"**Raises:** {', '.join(common_names)}."
+    if rows:
+        yield render_table(("also raises" if common_names else "raises", "when"), rows)
 
 
 def _is_common_parameter(entry: Any) -> bool:

@@ -1,5 +1,5 @@
 # ruff: noqa: INP001 - not part of a package
-"""Generation of the settings reference page from the comments in conf/broker.toml and the types in broker/config."""
+"""Generation of the settings reference page from the comments in conf/broker.toml."""
 
 from __future__ import annotations
 
@@ -7,12 +7,11 @@ import re
 import typing
 from dataclasses import dataclass, fields, is_dataclass
 from itertools import groupby
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from markup import escape_markdown, render_table
 
 from triplewire.broker.config import Config
-from triplewire.broker.config.schema import BoolOrAuto, get_setting_name
 from triplewire.broker.server.parts.table import PARTS
 
 if TYPE_CHECKING:
@@ -22,7 +21,6 @@ _SECTION_LINE = re.compile(r"^\[([\w.]+)\]\s*(?:#\s*(.*))?$")
 _SETTING_LINE = re.compile(r"""^(\w+) = ("[^"]*"|\[[^\]]*\]|\{[^}]*\}|[^\s#]+)\s*(?:#\s*(.*))?$""")
 _GROUP_PREFIX = "## "  # starts a heading within a section
 _RELOADABLE_SECTIONS = {field for part in PARTS for field in part.config_fields}
-_TYPE_NAMES = {bool: "true or false", int: "whole number", float: "number", str: "string"}
 
 _INTRODUCTION = """# Settings
 
@@ -41,7 +39,8 @@ In a variable and after `--set`, write a list as `a,b`, or as in TOML: `--set 's
 URLs, the paths and headers of feeds and webhooks, and a secret in place of its file's name. Read the result before you
 share it: a key in SPARQL or in a webhook's `body` is printed as it is.
 
-An unknown setting or an invalid value prevents startup.
+A setting has the type of its default. If that is a number without a point, the value must be a whole number, and
+a list has strings. An unknown setting or an invalid value prevents startup.
 The sections that are marked *Reloads* [change in a running broker](../run/changes.md); the others need a restart.
 Names end with their unit: `_s` for seconds, `_bytes` for bytes, `_per_s` for a rate per second.
 
@@ -84,7 +83,7 @@ def settings_page(root: Path) -> str:
     """Render the settings reference as Markdown.
 
     Raises:
-        ValueError: A line of conf/broker.toml cannot be parsed, or names a setting that broker/config lacks.
+        ValueError: A line of conf/broker.toml cannot be parsed.
     """
     sections = _parse_sections((root / "conf" / "broker.toml").read_text(encoding="utf-8"))
     links = [f"[`{title}`](#{title.replace('.', '')})" for title, _, _ in sections]
@@ -95,7 +94,7 @@ def settings_page(root: Path) -> str:
         for group, members in groupby(settings, lambda setting: setting.group):
             if group:
                 blocks.append(f"### {group}")
-            blocks.append(render_table(("setting", "default", "type", "meaning"), map(_render_cells, members)))
+            blocks.append(render_table(("setting", "default", "meaning"), map(_render_cells, members)))
     blocks.append(_OTHER_TERMS)
     return "\n\n".join(blocks) + "\n"
 
@@ -121,33 +120,7 @@ def _parse_sections(text: str) -> list[tuple[str, str, list[DocumentedSetting]]]
 
 def _render_cells(setting: DocumentedSetting) -> tuple[str, ...]:
     meaning = escape_markdown(_capitalize(setting.comment))
-    return f"`{setting.key}`", f"`{setting.default}`", _describe_setting_type(setting), meaning
-
-
-def _describe_setting_type(setting: DocumentedSetting) -> str:
-    """Describe the type that broker/config declares for a setting."""
-    name = f"{setting.section}.{setting.key}"
-    annotation: Any = Config
-    for step in name.split("."):
-        if typing.get_origin(annotation) is not None and not is_dataclass(annotation):
-            # A table with arbitrary keys.
-            annotation = typing.get_args(annotation)[-1]
-            continue
-        hints = typing.get_type_hints(annotation) if is_dataclass(annotation) else {}
-        annotation = {get_setting_name(field_name): hint for field_name, hint in hints.items()}.get(step)
-        if annotation is None:
-            raise ValueError(f"conf/broker.toml has {name}, which is missing from broker/config")
-    return _describe_type(annotation)
-
-
-def _describe_type(annotation: Any) -> str:
-    if annotation == BoolOrAuto:
-        return 'true, false or `"auto"`'
-    if annotation in _TYPE_NAMES:
-        return _TYPE_NAMES[annotation]
-    if typing.get_origin(annotation) is tuple:
-        return f"list of {_describe_type(typing.get_args(annotation)[0])}s"
-    return "table"
+    return f"`{setting.key}`", f"`{setting.default}`", meaning
 
 
 def _capitalize(text: str) -> str:

@@ -29,10 +29,12 @@ def sections():
 def test_each_command_has_a_section_with_its_options(sections):
     commands_by_path = dict(commands(cli, "triplewire"))
     assert set(sections) == {*commands_by_path, "Shared options"}
+    shared_sections = dict(part.split("\n", 1) for part in sections["Shared options"].split("\n### ")[1:])
     for path, command in commands_by_path.items():
+        shared_texts = [text for heading, text in shared_sections.items() if f"those of [{heading}]" in sections[path]]
         for parameter in command.params:
             if isinstance(parameter, click.Option) and not parameter.hidden:
-                assert parameter.opts[0] in sections[path], (path, parameter.opts)
+                assert parameter.opts[0] in "".join([sections[path], *shared_texts]), (path, parameter.opts)
 
 
 def test_example_is_rendered_as_a_code_block(sections):

@@ -22,8 +22,9 @@ def test_class_shows_its_inherited_constructor_or_its_fields(sections):
 
 
 def test_method_shows_its_signature_parameters_result_and_errors(sections):
-    for fragment in ("/,", "**bindings: object,", "| `query` |", "**Returns:**", "| `ProfileError` |"):
+    for fragment in ("/,", "**bindings: object,", "**Returns:**", "`BrokerRefused`", "| `ProfileError` |"):
         assert fragment in sections["GenericClient.query"]
+    assert "| `key` |" in sections["Connection.follow"]
 
 
 def test_private_members_are_left_out(sections):

@@ -32,32 +32,22 @@ def test_every_setting_is_documented(page):
 
 def test_every_setting_has_a_meaning(page):
     settings = rows(page.partition("\n## Other terms")[0])
-    assert [name for name, cells in settings.items() if len(cells) < 3 or not cells[2].strip("| ")] == []
+    assert [name for name, cells in settings.items() if len(cells) < 2 or not cells[1].strip("| ")] == []
 
 
 def test_toml_booleans_are_not_capitalized(page):
     assert [name for name, cells in rows(page).items() if cells[-1].startswith(("True:", "False:"))] == []
 
 
-def test_table_row_of_a_setting_shows_its_default_type_and_description(page):
-    default, kind, meaning = rows(page)["scheduler.queue_size"]
-    assert (default, kind) == ("`1000`", "whole number")
+def test_table_row_of_a_setting_shows_its_default_and_description(page):
+    default, meaning = rows(page)["scheduler.queue_size"]
+    assert default == "`1000`"
     assert meaning.startswith("Maximum number of queued updates")
-    assert rows(page)["security.enabled"][1] == "true or false"
-    assert rows(page)["security.provider_algorithms"][:2] == ['`["RS256", "ES256"]`', "list of strings"]
-    assert rows(page)["streams.events.bindings"][1] == "table"
+    assert rows(page)["security.provider_algorithms"][0] == '`["RS256", "ES256"]`'
 
 
-@pytest.mark.parametrize(
-    ("text", "expected"),
-    [
-        ("[http]\nnothing = 1\n", "http.nothing"),
-        ("[http]\nport 8000\n", "line 2"),
-        ("[nowhere]\na = 1\n", "nowhere.a"),
-    ],
-)
-def test_unknown_setting_or_malformed_line_fails_the_build(tmp_path, text, expected):
+def test_malformed_line_fails_the_build(tmp_path):
     (tmp_path / "conf").mkdir()
-    (tmp_path / "conf" / "broker.toml").write_text(text, encoding="utf-8")
-    with pytest.raises(ValueError, match=expected):
+    (tmp_path / "conf" / "broker.toml").write_text("[http]\nport 8000\n", encoding="utf-8")
+    with pytest.raises(ValueError, match="line 2"):
         settings_page(tmp_path)
