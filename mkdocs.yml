@@ -93,22 +93,25 @@ nav:
       - use/dashboards.md
       - use/rooms.md
       - building.md
-      - use/brick.md
-  - Features:
-      - use/live-board.md
-      - use/sepa.md
-      - use/streams.md
-      - use/spark.md
-      - use/device-messages.md
-      - use/outputs.md
-      - use/on-call.md
-      - use/summaries.md
+  - Reason about a graph:
       - use/inference.md
-      - use/owl.md
       - use/networks.md
       - use/roll-ups.md
+      - use/owl.md
+      - use/brick.md
       - use/validation.md
+  - Bring data in:
+      - use/device-messages.md
+      - use/live-board.md
+      - use/spark.md
+      - use/sepa.md
+  - Pass changes on:
+      - use/outputs.md
+      - use/on-call.md
+      - use/streams.md
+  - Look at the data:
       - use/web-interface.md
+      - use/summaries.md
   - Programming:
       - use/python.md
       - use/javascript.md
