@@ -13,6 +13,7 @@ from itertools import islice, pairwise
 
 from . import tree
 from .parser import ParsedSparql, SparqlTextRewriter
+from .query_names import Name, list_names
 
 MAX_STEPS = 40  # the size of an outline is quadratic in its steps
 _STEP_KINDS: dict[type, str] = {tree.OptionalPattern: "optional", tree.Bind: "bind", tree.Minus: "minus"}
@@ -50,6 +51,7 @@ class QueryOutline:
     steps: list[Step]
     truncated: bool
     modifiers: list[str]  # the keywords outside the WHERE clause that can remove rows
+    names: list[Name]
 
 
 def outline_query(parsed: ParsedSparql[tree.Select]) -> QueryOutline:
@@ -70,6 +72,7 @@ def outline_query(parsed: ParsedSparql[tree.Select]) -> QueryOutline:
         steps=steps[:MAX_STEPS],
         truncated=len(steps) > MAX_STEPS,
         modifiers=[keyword for keyword, is_used in modifiers.items() if is_used],
+        names=list_names(select),
     )
 
 

@@ -2,8 +2,10 @@
 //
 // The broker divides the query into steps. Each triple pattern is counted alone, and each step together with those
 // before it. A pattern without matches is a sufficient reason. Otherwise the reason is the first step that leaves no rows.
+// A misspelled name need not show in any count, so each IRI of the query is also looked up by itself.
 
 import { explainPatterns } from "../api/broker.js";
+import { explainMissingName, findMissingNames } from "./near_names.js";
 import {
   MAX_EXAMPLES,
   checkDirection,
@@ -15,6 +17,7 @@ import { Probe, inGraphOf } from "./probe.js";
 import { listTerms } from "./query_text.js";
 
 const MAX_EXPLAINED_PATTERNS = 5;
+const MAX_EXPLAINED_NAMES = 5;
 const MAX_DESCRIBED_VARIABLES = 4;
 
 /**
@@ -25,31 +28,54 @@ const MAX_DESCRIBED_VARIABLES = 4;
 export async function diagnose(sparql, signal) {
   const outline = await explainPatterns(sparql, signal);
   const probe = new Probe(sparql, outline, signal);
+  const missingNames = await findMissingNames(probe);
   const steps = [];
   for (const step of outline.steps) {
     const matches = step.kind === "triple" ? await probe.count(inGraphOf(step)) : undefined;
     const rowsLeft = matches === 0 || steps.at(-1)?.rowsLeft === 0 ? 0 : await probe.count(step.so_far);
     steps.push({ ...step, matches, rowsLeft });
   }
-  return { findings: await findReasons(probe, steps), steps, isTruncated: outline.truncated, problem: probe.problem };
+  const findings = await findReasons(probe, steps, missingNames);
+  return { findings, steps, isTruncated: outline.truncated, problem: probe.problem };
 }
 
-async function findReasons(probe, steps) {
+/** Return the findings, with the likeliest reasons first. */
+async function findReasons(probe, steps, missingNames) {
+  const { emptyPatterns, lossFinding } = await locateLoss(probe, steps);
+  const findings = [];
+  for (const step of emptyPatterns.slice(0, MAX_EXPLAINED_PATTERNS))
+    findings.push(await explainEmptyPattern(probe, step, missingNames));
+  const isUnexplained = ({ text }) => ![...findings, lossFinding].some(finding => finding?.name === text);
+  // If the WHERE clause has rows, an optional part can be what the template or HAVING lacks.
+  const hasRows = steps.every(({ rowsLeft }) => rowsLeft !== 0);
+  const sideFindings = [];
+  for (const name of missingNames.filter(isUnexplained).slice(0, MAX_EXPLAINED_NAMES))
+    (name.is_required || hasRows ? findings : sideFindings).push(await explainMissingName(probe, name));
+  const allFindings = [...findings, lossFinding, ...sideFindings].filter(Boolean);
+  return [...Map.groupBy(allFindings, ({ title }) => title).values()].map(([finding]) => finding);
+}
+
+/** Return the `emptyPatterns` that can cost rows. Unless they are a sufficient reason, also return a `lossFinding`. */
+async function locateLoss(probe, steps) {
   const index = steps.findIndex(step => step.rowsLeft === 0);
   if (index < 0) {
     // HAVING can test a count of optional matches.
     const optionalSteps = probe.outline.modifiers.includes("HAVING") ? steps.filter(isOptional) : [];
-    const findings = await explainEmptyPatterns(probe, await findEmptyParts(probe, optionalSteps));
-    return [...findings, explainRemainingRows(probe, steps)];
+    return {
+      emptyPatterns: await findEmptyParts(probe, optionalSteps),
+      lossFinding: explainRemainingRows(probe, steps),
+    };
   }
   const [step, earlierSteps] = [steps[index], steps.slice(0, index)];
   const emptyPatterns = steps.filter(({ matches }) => matches === 0);
   if (step.kind !== "filter") emptyPatterns.push(...(await findEmptyParts(probe, [step])));
-  if (emptyPatterns.length > 0) return explainEmptyPatterns(probe, emptyPatterns);
+  if (emptyPatterns.length > 0) return { emptyPatterns };
   // A filter fails if a pattern in its EXISTS has no matches, or one that should give a value to one of its variables.
   const suspects = step.kind === "filter" ? [step, ...findOptionalSources(step, earlierSteps)] : [];
-  const findings = await explainEmptyPatterns(probe, await findEmptyParts(probe, suspects));
-  return [...findings, await explainLastRows(probe, step, earlierSteps)];
+  return {
+    emptyPatterns: await findEmptyParts(probe, suspects),
+    lossFinding: await explainLastRows(probe, step, earlierSteps),
+  };
 }
 
 const isOptional = step => ["optional", "bind"].includes(step?.kind);
@@ -71,15 +97,6 @@ async function findEmptyParts(probe, steps) {
     if ((await probe.matches(inGraphOf(part))) === false) emptyPatterns.push(part);
   }
   return emptyPatterns;
-}
-
-async function explainEmptyPatterns(probe, emptyPatterns) {
-  const findingsByTitle = new Map();
-  for (const step of emptyPatterns.slice(0, MAX_EXPLAINED_PATTERNS)) {
-    const finding = await explainEmptyPattern(probe, step);
-    if (!findingsByTitle.has(finding.title)) findingsByTitle.set(finding.title, finding);
-  }
-  return [...findingsByTitle.values()];
 }
 
 /** Explain why a step removes the rows that the earlier steps have left. */

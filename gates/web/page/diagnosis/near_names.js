@@ -1,8 +1,8 @@
-// The search for IRIs in the data that resemble one in a query.
+// The search for the IRIs of a query that the data lacks, and for those in the data that resemble them.
 
 import { splitIri, usablePrefixes } from "../rdf/prefixes.js";
 import { declaredPrefixes, tokenize } from "../rdf/tokenizer.js";
-import { RDF_TYPE, inAnyGraph, isIri } from "./probe.js";
+import { inAnyGraph } from "./probe.js";
 import { excerpt, spellTerm } from "./query_text.js";
 
 const MAX_CANDIDATES = 5_000;
@@ -11,29 +11,45 @@ const MAX_TYPOS = 2;
 
 const normalizedName = iri => splitIri(iri)[1].toLowerCase().replace(/[-_]/g, "");
 
-/** Find an IRI of a triple pattern that the data lacks, and suggest similar ones. */
-export async function checkNames(probe, { terms: [subject, predicate, object], predicates }) {
-  const places = [
-    ...predicates.map(term => [term, "?s ?name ?o"]),
-    [object, predicate.text === RDF_TYPE ? "?s a ?name" : "?s ?p ?name"],
-    [subject, "?name ?p ?o"],
-  ];
-  for (const [term, pattern] of places.filter(([{ text }]) => isIri(text))) {
-    const uses = predicates.includes(term)
-      ? `?s ${term.text} ?o`
-      : `{ ${term.text} ?p ?o } UNION { ?s ?p ${term.text} }`;
+const asProperty = term => `{ ?s ${term} ?o }`;
+const asResource = term => `{ ${term} ?p ?o } UNION { ?s ?p ${term} }`;
+const asAnyTerm = term => `${asResource(term)} UNION ${asProperty(term)}`;
+
+/** For each role of a name: the pattern for the uses of an IRI, and the one for the names that could replace it. */
+const PATTERNS_BY_ROLE = {
+  property: [asProperty, asProperty("?name")],
+  class: [asResource, "?s a ?name"],
+  resource: [asResource, asResource("?name")],
+  value: [term => `${asAnyTerm(term)} UNION { GRAPH ${term} { ?s ?p ?o } }`, asAnyTerm("?name")],
+};
+
+/** Return those of the outline's `names` that no graph has. */
+export async function findMissingNames(probe) {
+  const missingNames = [];
+  for (const name of probe.outline.names) {
+    const [writeUses] = PATTERNS_BY_ROLE[name.role];
+    const uses = writeUses(name.text);
     if ((await probe.matches(inAnyGraph(uses), "")) !== false) continue;
-    const iri = term.text.slice(1, -1);
-    const names = await findNearNames(probe, iri, pattern);
-    return {
-      title: `${excerpt(probe.sparql, term)} does not occur in the data${predicates.includes(term) ? " as a property" : ""}`,
-      text: names.length
-        ? "The data has a similar name. Names must match exactly, including their case and namespace."
-        : `No similar name was found. The full IRI is ${term.text}.`,
-      fixes: names.map(name => createNameFix(probe.sparql, term, name)),
-    };
+    // Some of the broker's own graphs match only where a query names them.
+    const namesGraph = name.graph || probe.outline.dataset;
+    if (namesGraph && (await probe.matches(name.graph ? `GRAPH ${name.graph} { ${uses} }` : uses)) !== false) continue;
+    missingNames.push(name);
   }
-  return null;
+  return missingNames;
+}
+
+/** Return the finding for a result of `findMissingNames`, which suggests similar names. */
+export async function explainMissingName(probe, name) {
+  const [, candidatePattern] = PATTERNS_BY_ROLE[name.role];
+  const nearNames = await findNearNames(probe, name.text.slice(1, -1), candidatePattern);
+  return {
+    name: name.text,
+    title: `${excerpt(probe.sparql, name)} does not occur in the data${name.role === "property" ? " as a property" : ""}`,
+    text: nearNames.length
+      ? "The data has a similar name. Names must match exactly, including their case and namespace."
+      : `No similar name was found. The full IRI is ${name.text}.`,
+    fixes: nearNames.map(iri => createNameFix(probe.sparql, name, iri)),
+  };
 }
 
 async function findNearNames(probe, iri, pattern) {

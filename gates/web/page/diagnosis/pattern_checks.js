@@ -1,6 +1,7 @@
 // The reasons why a triple pattern has no matches. Each check returns a finding, { title, text, fixes }, or null.
+// A finding that explains why the data lacks an IRI also has that IRI as its `name`.
 
-import { checkNames } from "./near_names.js";
+import { explainMissingName } from "./near_names.js";
 import { RDF_TYPE, inGraphOf, isIri, termTexts } from "./probe.js";
 import { createFix, excerpt, listTerms, spellTerm } from "./query_text.js";
 
@@ -10,8 +11,14 @@ const rdfs = name => `<http://www.w3.org/2000/01/rdf-schema#${name}>`;
 const owl = name => `<http://www.w3.org/2002/07/owl#${name}>`;
 const eitherWay = iri => `(${iri}|^${iri})`;
 
-/** Return the finding for a triple pattern that has no matches by itself. */
-export async function explainEmptyPattern(probe, step) {
+/** Return the finding for a triple pattern that has no matches by itself, given the result of `findMissingNames`. */
+export async function explainEmptyPattern(probe, step, missingNames) {
+  const checkNames = () => {
+    const isInStep = ({ text, role }) =>
+      (role === "property" ? step.predicates : [step.terms[0], step.terms[2]]).some(term => term.text === text);
+    const name = missingNames.find(isInStep);
+    return name ? explainMissingName(probe, name) : null;
+  };
   for (const check of [checkGraphs, checkInference, checkNames, checkLiteral, checkDirection]) {
     const finding = await check(probe, step);
     if (finding) return finding;
@@ -115,6 +122,7 @@ export async function checkInference(probe, step, context = "") {
     if (!via) continue;
     const name = spellTerm(probe.sparql, via);
     return {
+      name: p,
       title: `${step.label} needs inference`,
       text:
         `The data has ${description}: ${name}. To infer the missing triples in the embedded store, set ` +
