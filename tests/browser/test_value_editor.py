@@ -11,7 +11,7 @@ import pytest
 from browser.actions import click_button, post_update, select_tab
 from browser.audit import audit_on_desktop_and_phone
 from playwright.sync_api import expect
-from support.pages import open_page
+from support.pages import lasting_highlights, open_page
 from support.running import RunningBroker
 from support.secured import SecuredBroker
 from support.stores import EX
@@ -87,6 +87,17 @@ def test_setpoint_is_checked_validated_and_saved_with_its_datatype(open_with, br
     click_button(page, "Edit value")
     save(page, "23.0")
     expect(page.locator("#toast")).to_contain_text("already")
+
+
+def test_removed_row_has_no_pencil_and_no_proof_while_it_fades(open_with, broker):
+    page = open_with(":exact rdfs:subPropertyOf :value . :s :exact 1 ; :note 2")
+    table = page.get_by_role("table", name="Properties")
+    expect(table.locator(".row-mark")).to_have_count(3)
+    with lasting_highlights(page):
+        post_update(broker, f"{PROLOGUE} DELETE DATA {{ :s :exact 1 }}")
+        expect(table.locator("tr.removed")).to_have_count(2)
+        expect(table.locator("tr.removed .row-mark")).to_have_count(0)
+        expect(table.locator(".row-mark")).to_have_count(1)
 
 
 def test_change_by_someone_else_is_shown_and_replaced_only_by_a_second_save(open_with, broker, axe):

@@ -15,7 +15,7 @@ import { formatNumber } from "../ui/format.js";
 import { iconButton } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { NestedTriples } from "./nested_triples.js";
-import { showProof } from "./proof_dialog.js";
+import { ProofDialog } from "./proof_dialog.js";
 import { buildInferredTriplesQuery, buildLinkQuery, buildTriplesQuery, fetchLinks } from "./resource_queries.js";
 import { ValueEditor, isEditable } from "./value_editor.js";
 
@@ -68,9 +68,9 @@ export class ResourceTriples {
       filterEntries: entries => this.arrangeEntries(entries),
     });
     this.display.table.grid.wrapText();
-    this.display.table.decorateRow = (row, cells) => {
+    this.display.table.decorateRow = (row, cells, isRemoved) => {
       this.nested?.decorate(cells[1], row, this.showsExactTerms);
-      this.markRow(row, cells[1]);
+      this.markRow(row, cells[1], isRemoved);
       this.results.variables.forEach((name, column) => {
         cells[column].dataset.prefix = this.findPrefix(row[name], name === "property") ?? "";
       });
@@ -221,8 +221,8 @@ export class ResourceTriples {
   }
 
   /** Put the mark of an inferred triple, or the button that edits a value, at the end of a cell. */
-  markRow(row, cell) {
-    const kind = this.isInferred(row) ? "inferred" : this.canEdit(row) ? "editable" : "";
+  markRow(row, cell, isRemoved) {
+    const kind = isRemoved ? "" : this.chooseMark(row);
     let mark = cell.querySelector(".row-mark");
     if (!mark || cell.dataset.mark !== kind) {
       mark?.remove();
@@ -233,11 +233,16 @@ export class ResourceTriples {
     if (kind) this.rowsByButton.set(mark, row);
   }
 
+  chooseMark(row) {
+    if (this.isInferred(row)) return "inferred";
+    return this.canEdit(row) ? "editable" : "";
+  }
+
   createProofButton() {
     const onClick = ({ currentTarget }) => {
       const resource = { type: "uri", value: this.iri };
       const { subject = resource, property, value = resource, graph } = this.rowsByButton.get(currentTarget);
-      showProof([subject, property, value], graph?.value);
+      new ProofDialog([subject, property, value], graph?.value);
     };
     const title = "The broker infers this from other triples. Show why.";
     return button("inferred", onClick, { class: "badge row-mark", title });

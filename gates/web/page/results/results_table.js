@@ -33,14 +33,14 @@ export class ResultsTable {
     this.results = results;
     this.onSort = onSort;
     this.showsExactTerms = false;
-    this.decorateRow = null; // or a function of a row and its cells, which is called whenever the row is refreshed
+    this.decorateRow = null; // or a function (row, cells, isRemoved), which is called whenever the row is refreshed
     this.renderedRows = new WeakMap(); // entry -> the row that its cells show
     this.grid = new Grid(label, {
       renderCells: entry => this.renderCells(entry),
       updateCells: (entry, cells) => {
         this.updateCells(entry, cells);
         this.stackedRows?.decorate(cells);
-        this.decorateRow?.(entry.row, cells);
+        this.decorateRow?.(entry.row, cells, entry.state === "removed");
       },
       rowClass: entry => entry.state,
       onSort: name => this.cycleSortOrder(name),
