@@ -34,6 +34,16 @@ export function buildGraph([subject, predicate, object], rows) {
   return { nodes: [...nodes.values()].sort(byId), edges: [...edges.values()].sort(byId) };
 }
 
+/** Return the edges whose label would only repeat that of the edge in the other direction. */
+export function findMirroredEdges(edges) {
+  const listPredicates = edge => JSON.stringify(edge?.predicates.map(({ value }) => value).sort());
+  const edgesById = new Map(edges.map(edge => [edge.id, edge]));
+  const isMirrored = edge =>
+    edge.source > edge.target &&
+    listPredicates(edge) === listPredicates(edgesById.get(`${edge.target} ${edge.source}`));
+  return new Set(edges.filter(isMirrored));
+}
+
 /** Return a map from IDs of nodes to [x, y]. The layout is deterministic. After a small change, only new nodes are placed. */
 export function layOutGraph({ nodes, edges }, previousPositions) {
   const keptCount = nodes.filter(({ id }) => previousPositions.has(id)).length;

@@ -4,7 +4,7 @@ import { resourceHref } from "../rdf/term_view.js";
 import { serializeTerm } from "../rdf/terms.js";
 import { pluralize, svg } from "../ui/dom.js";
 import { DrawingView, describeLimit } from "./drawing_view.js";
-import { buildGraph, findTripleVariables, layOutGraph } from "./graph_model.js";
+import { buildGraph, findMirroredEdges, findTripleVariables, layOutGraph } from "./graph_model.js";
 import { LabelPlacer } from "./label_placer.js";
 import { patchChildren } from "./patch.js";
 import { Viewport } from "./viewport.js";
@@ -58,7 +58,10 @@ export class GraphView extends DrawingView {
     const nodeElements = visibleNodes
       .sort((a, b) => b.degree - a.degree)
       .map(({ id, term }) => this.drawNode(term, pixelOf(id), placer));
-    const edgeParts = edges.map(edge => this.drawEdge(edge, pixelOf(edge.source), pixelOf(edge.target), placer));
+    const mirroredEdges = findMirroredEdges(edges);
+    const edgeParts = edges.map(edge =>
+      this.drawEdge(edge, pixelOf(edge.source), pixelOf(edge.target), mirroredEdges.has(edge) ? null : placer),
+    );
     patchChildren(viewport.svg, [
       svg("g", {}, ...edgeParts.map(({ arrow }) => arrow)),
       svg("g", { class: "edge-labels" }, ...edgeParts.map(({ label }) => label)),
@@ -80,6 +83,7 @@ export class GraphView extends DrawingView {
     return svg("a", { class: "node", href: resourceHref(term.value) }, ...children);
   }
 
+  /** Return an edge's `arrow`, and with a `placer` also its `label`. */
   drawEdge({ source, target, predicates }, [x, y], [endX, endY], placer) {
     const texts = predicates.map(this.textOf);
     const [dx, dy] = [endX - x, endY - y];
@@ -90,7 +94,7 @@ export class GraphView extends DrawingView {
     const transform = `translate(${x} ${y}) rotate(${(Math.atan2(dy, dx) * 180) / Math.PI})`;
     return {
       arrow: svg("path", { class: "edge", d: path, transform }, svg("title", {}, texts.join(", "))),
-      label: placer.place(texts, () =>
+      label: placer?.place(texts, () =>
         isLoop ? [[x, y - 38]] : LABEL_FRACTIONS.map(fraction => [x + dx * fraction, y + dy * fraction]),
       ),
     };

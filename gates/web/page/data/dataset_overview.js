@@ -14,10 +14,12 @@ import {
   fetchStatistics,
   locatePattern,
 } from "./dataset_statistics.js";
+import { openPropertyGraph } from "./property_graph.js";
 import { createGraphField, toggleSwitch } from "../ui/controls.js";
 import { arrangeChildren, button, el, pluralize, setText, statusLine, toolRow } from "../ui/dom.js";
 import { findDistinguishingPrefixes, prefixesByNamespace, splitIri } from "../rdf/prefixes.js";
 import { MAX_SORTED_ROWS, buildClassQuery, buildPropertyQuery } from "../rdf/query_builder.js";
+import { iconButton } from "../ui/icons.js";
 import { Poller } from "../ui/poller.js";
 import { navigate } from "../ui/router.js";
 import { renderTable } from "../ui/table.js";
@@ -36,7 +38,12 @@ export class DatasetOverview {
     this.status = statusLine();
     this.size = el("span", { class: "muted" }, "Loading…");
     this.classTable = new CountTable("Classes", ["Class", "Instances"], iri => this.subscribeToClass(iri, this.graph));
-    this.propertyTable = new CountTable("Properties", ["Property", "Triples"], iri => this.subscribeToProperty(iri));
+    this.propertyTable = new CountTable(
+      "Properties",
+      ["Property", "Triples"],
+      iri => this.subscribeToProperty(iri),
+      iri => openPropertyGraph(iri, this.graph).catch(error => this.status.show(error.message, true)),
+    );
     this.graphNames = [];
     this.graphSelect = el("select", { id: "graph", on: { change: () => this.poller.refreshNow() } });
     this.graphField = createGraphField(this.graphSelect);
@@ -174,8 +181,10 @@ function renderDescription({ title, description, licenseUrl, licenseName }) {
 
 /** Table of IRIs with counts. Each IRI keeps its row element across refreshes, so that its button keeps the focus. */
 class CountTable {
-  constructor(title, [nameHeading, countHeading], onSubscribe) {
+  /** @param onViewGraph If given, each IRI that has links gets a second button, which calls this function. */
+  constructor(title, [nameHeading, countHeading], onSubscribe, onViewGraph = null) {
     this.onSubscribe = onSubscribe;
+    this.onViewGraph = onViewGraph;
     this.rowsByIri = new Map();
     this.body = el("tbody");
     const headings = [
@@ -197,7 +206,7 @@ class CountTable {
       entries.map(({ iri }) => iri),
       true,
     );
-    for (const { iri, count, example } of entries) {
+    for (const { iri, count, example, hasLinks } of entries) {
       const row = this.rowsByIri.get(iri) ?? this.createRow(iri);
       const prefix = distinguishingPrefixes.get(iri) ?? row.knownPrefix;
       setText(row.prefixLabel, prefix ? `${prefix}:` : "");
@@ -205,6 +214,7 @@ class CountTable {
       if (row.example?.value !== example?.value)
         row.exampleCell.replaceChildren(example?.type === "bnode" ? "blank node" : renderTerm(example));
       row.example = example;
+      if (row.graphButton) row.graphButton.hidden = !hasLinks;
       setText(row.countCell, (areExact ? "" : "≥\u00a0") + count.toLocaleString("en"));
       rowsByIri.set(iri, row);
     }
@@ -225,13 +235,17 @@ class CountTable {
       class: "quiet",
       "aria-label": `View live: ${shortName(iri)}`,
     });
+    if (this.onViewGraph) {
+      const label = `View as a graph: ${shortName(iri)}`;
+      row.graphButton = iconButton("Waypoints", label, () => this.onViewGraph(iri), { class: "quiet graph-button" });
+    }
     row.element = el(
       "tr",
       {},
       el("td", {}, el("div", { class: "term" }, row.prefixLabel, link)),
       row.countCell,
       row.exampleCell,
-      el("td", { class: "action" }, subscribeButton),
+      el("td", { class: "action" }, row.graphButton, subscribeButton),
     );
     return row;
   }

@@ -26,15 +26,17 @@ function inGraph(graph, pattern) {
   return graph ? `{ GRAPH <${graph}> { ${pattern} } BIND(<${graph}> AS ?graph) }` : pattern;
 }
 
+const countLinks = variable => `(SUM(IF(isLiteral(${variable}), 0, 1)) AS ?links)`;
 const selectDistinct = graph => (graph === ALL_GRAPHS ? "SELECT DISTINCT" : "SELECT");
 
 /**
  * Fetch { classes, properties, tripleCount, isComplete, hasAllInstances }. Each class and property is
- * { iri, count, example }. The classes are counted by themselves, so they can be complete while the properties are not.
+ * { iri, count, example, hasLinks }, where `hasLinks` says that a property has a value that is no literal. The classes
+ * are counted by themselves, so they can be complete while the properties are not.
  */
 export async function fetchStatistics(graph, maxTriples = MAX_COUNTED_TRIPLES) {
   const countByIri = pattern =>
-    selectRows(`SELECT ?iri (COUNT(*) AS ?count) (SAMPLE(?term) AS ?example)
+    selectRows(`SELECT ?iri (COUNT(*) AS ?count) (SAMPLE(?term) AS ?example) ${countLinks("?term")}
     { { ${selectDistinct(graph)} ?subject ?iri ?term { ${inGraph(graph, pattern)} } LIMIT ${maxTriples} } }
     GROUP BY ?iri ORDER BY DESC(?count) ?iri LIMIT ${MAX_LISTED_IRIS}`);
   const classes = await countByIri("?term a ?iri");
@@ -64,7 +66,8 @@ export async function fetchOwnStatistics(graph, graphNames, maxTriples = MAX_COU
   const hasOwnClass = `IF(BOUND(?graph), EXISTS { GRAPH ?graph { ${matchClass} } }, EXISTS { ${matchClass} })`;
   const countByIri = async (property, object, example) => {
     const triple = `?subject ${property} ${object}`;
-    const rows = await selectRows(`SELECT ?iri (COUNT(*) AS ?count) (SAMPLE(${example}) AS ?example) {
+    const rows = await selectRows(`SELECT ?iri (COUNT(*) AS ?count) (SAMPLE(${example}) AS ?example)
+      ${countLinks(example)} {
       ${selectDistinct(graph)} ?subject ?iri ?term {
         { SELECT * { ${inGraph(graph, triple)} } LIMIT ${maxTriples} }
         FILTER(IF(isBlank(?subject), ${hasOwnClass}, !${writeVocabularyTest("?subject")})
@@ -81,7 +84,12 @@ export async function fetchOwnStatistics(graph, graphNames, maxTriples = MAX_COU
 const toEntries = rows =>
   rows
     .filter(({ iri }) => iri?.type === "uri")
-    .map(({ iri, count, example }) => ({ iri: iri.value, count: Number(count.value), example }));
+    .map(({ iri, count, example, links }) => ({
+      iri: iri.value,
+      count: Number(count.value),
+      example,
+      hasLinks: Number(links.value) > 0,
+    }));
 
 /** Fetch the names of the user's named graphs, as terms. The list may be incomplete for a large dataset. */
 export async function fetchGraphNames() {

@@ -1,9 +1,13 @@
 // A diagram of a resource and its neighbors, with incoming links on the left and outgoing links on the right. Where
-// that has no room, as on a phone, the incoming links are above the resource and the outgoing links below.
+// that has no room, as on a phone, the incoming links are above the resource and the outgoing links below. A
+// neighbor with links in both directions is drawn once, among the outgoing ones, and arrows mark the links that come back.
 
-import { el, svg } from "../ui/dom.js";
+import { el, pluralize, setText, statusLine, svg } from "../ui/dom.js";
+import { labeledButton } from "../ui/icons.js";
 import { requestLabel } from "../rdf/labels.js";
+import { RDF_TYPE } from "../rdf/query_writer.js";
 import { resourceHref, termText } from "../rdf/term_view.js";
+import { openPropertyGraph } from "./property_graph.js";
 
 const MAX_NEIGHBORS_PER_SIDE = 8;
 const [WIDTH, ROW_HEIGHT, NODE_WIDTH] = [1040, 34, 210];
@@ -18,12 +22,16 @@ export class Neighborhood {
   constructor() {
     this.canvas = el("div", { class: "neighborhood" });
     this.overflowNote = el("p", { class: "muted" });
+    this.status = statusLine();
+    this.graphButtons = el("div", { class: "tools property-graphs" });
     this.element = el(
       "section",
       { class: "card", "aria-label": "Diagram", hidden: true },
       el("h3", {}, "Diagram"),
       this.canvas,
       this.overflowNote,
+      this.graphButtons,
+      this.status.element,
     );
     // A change of the layout inside the observer's callback is an error.
     new ResizeObserver(() => requestAnimationFrame(() => this.draw())).observe(this.canvas);
@@ -32,8 +40,15 @@ export class Neighborhood {
   /** Draw a resource, given its rows of { property, value } and the rows of { subject, property } that refer to it. */
   show(iri, outgoingRows, incomingRows) {
     this.iri = iri;
-    this.outgoing = collectNeighbors(iri, outgoingRows, "value");
-    this.incoming = collectNeighbors(iri, incomingRows, "subject");
+    const outgoing = collectNeighbors(iri, outgoingRows, "value");
+    const incoming = collectNeighbors(iri, incomingRows, "subject");
+    this.outgoing = [...outgoing].map(([neighbor, properties]) => [
+      neighbor,
+      listLinks(properties, incoming.get(neighbor)),
+    ]);
+    this.incoming = [...incoming]
+      .filter(([neighbor]) => !outgoing.has(neighbor))
+      .map(([neighbor, properties]) => [neighbor, listLinks(properties)]);
     this.element.hidden = this.incoming.length + this.outgoing.length === 0;
     this.draw();
   }
@@ -46,17 +61,34 @@ export class Neighborhood {
     this.drawnKey = key;
     const [left, right] = [incoming.slice(0, MAX_NEIGHBORS_PER_SIDE), outgoing.slice(0, MAX_NEIGHBORS_PER_SIDE)];
     const { width, height, shapes } = (isNarrow ? drawColumn : drawRow)(iri, left, right);
-    const summary = `${incoming.length} incoming and ${outgoing.length} outgoing links`;
+    const summary = pluralize(incoming.length + outgoing.length, "linked resource");
     const attributes = { viewBox: `0 0 ${width} ${height}`, width, role: "group", "aria-label": summary };
     this.canvas.replaceChildren(svg("svg", attributes, ...shapes));
     const omittedCount = incoming.length + outgoing.length - left.length - right.length;
     this.overflowNote.textContent = omittedCount
       ? `${omittedCount} more ${omittedCount === 1 ? "is" : "are"} in the tables above.`
       : "";
+    this.offerGraphs([...left, ...right].flatMap(([, links]) => links.map(({ property }) => property)));
+  }
+
+  /** Offer the whole graph of each property, because the diagram ends at the neighbors. */
+  offerGraphs(properties) {
+    const buttons = [...new Set(properties)]
+      .filter(property => property !== RDF_TYPE)
+      .sort()
+      .map(property => {
+        const open = () => openPropertyGraph(property).catch(error => this.status.show(error.message, true));
+        const control = labeledButton("Waypoints", "", open, { class: "quiet" });
+        const showName = () => setText(control.lastChild, `Graph of ${termText({ type: "uri", value: property })}`);
+        showName();
+        requestLabel(property, showName);
+        return control;
+      });
+    this.graphButtons.replaceChildren(...buttons);
   }
 }
 
-/** Return [IRI, IRIs of the linking properties] for each distinct resource in one column of the rows. */
+/** Return a sorted map from each resource in one column of the rows to the set of the properties that link it. */
 function collectNeighbors(iri, rows, variable) {
   const propertiesByNeighbor = new Map();
   for (const row of rows) {
@@ -65,9 +97,15 @@ function collectNeighbors(iri, rows, variable) {
     const properties = propertiesByNeighbor.get(term.value) ?? new Set();
     propertiesByNeighbor.set(term.value, properties.add(row.property.value));
   }
-  return [...propertiesByNeighbor]
-    .map(([neighbor, properties]) => [neighbor, [...properties]])
-    .sort(([a], [b]) => (a < b ? -1 : 1));
+  return new Map([...propertiesByNeighbor].sort(([a], [b]) => (a < b ? -1 : 1)));
+}
+
+/** Return { property, arrow } for each link with a neighbor. `reverseProperties` point against the side's direction. */
+function listLinks(properties, reverseProperties = new Set()) {
+  return [...new Set([...properties, ...reverseProperties])].map(property => {
+    if (!reverseProperties.has(property)) return { property, arrow: "" };
+    return { property, arrow: properties.has(property) ? "↔ " : "← " };
+  });
 }
 
 /** Draw the neighbors on both sides of a resource. Return { width, height, shapes }. */
@@ -103,7 +141,7 @@ function drawColumn(iri, above, below) {
 const rowY = (index, count, height) => height / 2 + (index - (count - 1) / 2) * ROW_HEIGHT;
 
 /** Draw a neighbor and its labeled edge to the center. */
-function drawNeighbor([iri, properties], x, y, height, isLeft) {
+function drawNeighbor([iri, links], x, y, height, isLeft) {
   const [fromX, toX] = isLeft ? [NODE_WIDTH, (WIDTH - NODE_WIDTH) / 2] : [(WIDTH + NODE_WIDTH) / 2, WIDTH - NODE_WIDTH];
   // The edge is level under its label, and then curves to the center.
   const [outerX, bendX, innerX] = isLeft
@@ -114,19 +152,22 @@ function drawNeighbor([iri, properties], x, y, height, isLeft) {
   const position = { x: isLeft ? fromX + 4 : toX - 4, y: y - 4, "text-anchor": isLeft ? "start" : "end" };
   return [
     svg("path", { class: "edge", d: pathData }),
-    drawPropertyNames(properties, position, MAX_EDGE_CHARACTERS),
+    drawPropertyNames(links, position, MAX_EDGE_CHARACTERS),
     drawNode(iri, x, y, false),
   ];
 }
 
-function drawPropertyNames(properties, position, maxLength) {
+function drawPropertyNames(links, position, maxLength) {
   const text = svg("text", { class: "property", ...position });
+  const title = svg("title"); // the tooltip, which is not cut off
   const showNames = () => {
-    text.textContent = truncate(properties.map(value => termText({ type: "uri", value })).join(", "), maxLength);
+    const names = links.map(({ property, arrow }) => arrow + termText({ type: "uri", value: property })).join(", ");
+    text.textContent = truncate(names, maxLength);
+    title.textContent = names;
   };
   showNames();
-  for (const property of properties) requestLabel(property, showNames);
-  return text;
+  for (const { property } of links) requestLabel(property, showNames);
+  return svg("g", {}, title, text);
 }
 
 function drawNode(iri, x, y, isCenter) {

@@ -1,5 +1,6 @@
 // The filters of a query as removable chips, so that results without an editor do not look complete when they are not.
 
+import { DATA_GRAPH_TEST } from "../rdf/derived_graphs.js";
 import { tokenize, upperText } from "../rdf/tokenizer.js";
 import { el } from "../ui/dom.js";
 import { iconButton } from "../ui/icons.js";
@@ -9,8 +10,10 @@ export function createFilterChips(results, runText) {
   const element = el("div", { class: "tools filter-chips" });
   results.addEventListener("reset", () => {
     const { sparql } = results;
+    // The page's own filter for the user's graphs hides none of the user's data.
+    const filters = findFilters(sparql).filter(({ condition }) => condition !== DATA_GRAPH_TEST);
     element.replaceChildren(
-      ...findFilters(sparql).map(({ start, end, condition }) =>
+      ...filters.map(({ start, end, condition }) =>
         el(
           "span",
           { class: "badge" },

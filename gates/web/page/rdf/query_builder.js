@@ -64,6 +64,13 @@ export function buildPropertyQuery(iri, tripleCount, location) {
   );
 }
 
+/** Build a query for the triples of a property, which the Graph view can draw. */
+export function buildLinksQuery(iri, tripleCount, location) {
+  const writer = new QueryWriter();
+  const triple = `?from ${writer.iri(iri)} ?to`;
+  return writer.construct(readableName(iri), triple, writer.inLocation(location, [triple]), [limitClause(tripleCount)]);
+}
+
 /** Build a query for the latest SOSA observations, given the IRIs of their sensors and observed properties. */
 export function buildObservationQuery(title, sensors, properties, observationCount) {
   const writer = new QueryWriter();

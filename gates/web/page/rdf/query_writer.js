@@ -88,10 +88,19 @@ export class QueryWriter {
 
   /** Return the text of the query. Falsy items in the lists are skipped. */
   select(title, projection, patterns, modifiers = []) {
+    return this.write(title, `SELECT ${projection.filter(Boolean).join(" ")}`, patterns, modifiers);
+  }
+
+  /** Return the text of a CONSTRUCT query, in the same way. */
+  construct(title, template, patterns, modifiers = []) {
+    return this.write(title, `CONSTRUCT { ${template} }`, patterns, modifiers);
+  }
+
+  write(title, head, patterns, modifiers) {
     return [
       `# ${title.replace(/[\s\\]+/g, " ")}`, // a line break, or an escape for one, would end the comment
       ...[...this.declared].map(([prefix, namespace]) => `PREFIX ${prefix}: <${namespace}>`).sort(),
-      `SELECT ${projection.filter(Boolean).join(" ")}`,
+      head,
       `WHERE ${group(patterns)}`,
       ...modifiers.filter(Boolean),
     ].join("\n");
