@@ -116,6 +116,25 @@ def test_large_result_renders_only_the_visible_rows(page):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("datatype", "values"),
+    [
+        ("integer", ["-9007199254740993", "-9007199254740992", "9007199254740992", "9007199254740993"]),
+        ("decimal", ["0.1", "0.100000000000000001", "0.100000000000000002"]),
+        ("dateTime", ["2026-05-01T12:00:00Z", "2026-05-01T14:00:00.0001+02:00", "2026-05-01T12:00:00.0002Z"]),
+        (None, ["urn:n:9", "urn:n:010", "urn:n:99999999999999999", "urn:n:100000000000000000"]),
+    ],
+)
+def test_sorting_uses_all_digits(call, datatype, values):
+    kind = {"type": "literal", "datatype": f"http://www.w3.org/2001/XMLSchema#{datatype}"} if datatype else {}
+    rows = [{"v": {"type": "uri", "value": value} | kind} for value in reversed(values)]
+    script = """arguments[0].sort((a, b) => {
+        const order = [["v", false, true]];
+        return it.compareSortKeys(it.sortKeys(a, order), it.sortKeys(b, order), order);
+    })"""
+    assert [row["v"]["value"] for row in call("results/column_sort", script, rows)] == values
+
+
 def test_clicking_a_column_heading_sorts_ascending_then_descending_then_restores_the_order(page):
     run_query(page, "SELECT ?n { VALUES ?n { 9 'b' 10 <urn:a> 2.5 } }")
     heading = page.locator(PANEL).get_by_role("button", name="n", exact=True)
