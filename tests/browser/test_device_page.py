@@ -189,3 +189,13 @@ def test_operations_has_the_inputs_above_the_charts(page, axe):
     headings = page.locator(".operations").get_by_role("heading")
     expect(headings).to_contain_text([re.compile("^Inputs"), "Throughput"])
     audit_on_desktop_and_phone(page, axe, "device-operations")
+
+
+def test_history_that_cannot_be_read_shows_the_reason(browser, broker):
+    report(broker, "refused", {"temperature": 20})
+    route = "data?thing=http://example.org/sensor/refused"
+    with open_page(browser, broker.http, route, expected=("Failed to load",)) as page:
+        expect(page.locator(".resource-view .chart-plot")).to_be_visible()
+        refusal = {"error": "forbidden", "error_description": "the right is withdrawn"}
+        page.route("**/history/readings**", lambda route: route.fulfill(status=403, json=refusal))
+        expect(page.locator(".resource-view .query-problem:visible")).to_contain_text("the right is withdrawn")

@@ -33,7 +33,7 @@ export function createStateBadge(results) {
   return badge;
 }
 
-/** Create a line that shows the error or warning of a QueryResults, and is hidden otherwise. */
+/** Create a line that shows the error or warning of a QueryResults or a HistoryResults, and is hidden otherwise. */
 export function createProblemNotice(results) {
   const notice = el("p", { role: "alert", hidden: true });
   results.addEventListener("state", () => {
@@ -41,7 +41,7 @@ export function createProblemNotice(results) {
     notice.className = `query-problem notice ${results.error ? "error" : "warning"}`;
     setText(
       notice,
-      results.problem + (results.error && results.bag.size ? "\nThe previous results are still shown." : ""),
+      results.problem + (results.error && results.bag?.size ? "\nThe previous results are still shown." : ""),
     );
   });
   return notice;
