@@ -189,6 +189,19 @@ def test_live_switch_is_off_without_a_subscription(page, name, room):
     expect(query.get_by_role("switch", name="Live")).not_to_be_checked()
 
 
+@pytest.mark.parametrize("room", ["", "no IRI>"])
+def test_invalid_value_ends_the_subscription_with_the_earlier_value(page, room):
+    open_profile(page, json.dumps(PROFILE))
+    query = page.get_by_role("form", name="Query OF")
+    query.get_by_label("room", exact=True).fill("ex:hall")
+    query.get_by_role("switch", name="Live").check()
+    expect(query.locator(".query-status")).to_have_text("Live")
+    query.get_by_label("room", exact=True).fill(room)
+    click_button(query, "Run")
+    expect(query.locator(".query-status")).to_have_text("Stopped")
+    expect(query.get_by_role("switch", name="Live")).not_to_be_checked()
+
+
 def test_update_form_sends_an_empty_text_on_request_and_a_longer_list(page, empty_broker, axe):
     post_update(empty_broker, "INSERT DATA { <urn:a> <urn:p> 1 . <urn:b> <urn:p> 1 . <urn:c> <urn:p> 1 }")
     update = {

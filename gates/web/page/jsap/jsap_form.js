@@ -35,8 +35,9 @@ export function createQueryCard(entry, profile) {
   const liveSwitch = toggleSwitch("Live", isOn => (isOn ? form.requestSubmit() : results.stop()), {
     title: "Keep the results up to date",
   });
-  const correctSwitch = () => {
-    liveSwitch.input.checked &&= results.isLive;
+  const stop = () => {
+    results.stop();
+    liveSwitch.input.checked = false;
   };
   let lastQuery = null;
   let isShown = true;
@@ -53,12 +54,13 @@ export function createQueryCard(entry, profile) {
     isSuspended = isLive && !isShown; // the user has left while the broker was binding the values
     if (!isSuspended) results.run(query.sparql, { isLive, graphs: query.graphs });
   });
-  // The switch must not stay on if no subscription comes about.
-  for (const type of ["invalid", "refused"]) form.addEventListener(type, correctSwitch, true);
+  // If no subscription comes about, the earlier one must end, because its rows are not those of the form's values.
+  for (const type of ["invalid", "refused"]) form.addEventListener(type, stop, true);
+  results.addEventListener("rejected", stop);
   const introduction = el("p", { class: "muted" }, "Run the query to see its results here.");
   results.addEventListener("state", () => {
     introduction.hidden = true;
-    if (["stopped", "failed"].includes(results.state)) correctSwitch();
+    if (["stopped", "failed"].includes(results.state)) liveSwitch.input.checked = false;
   });
   return {
     element: el(
