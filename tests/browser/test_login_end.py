@@ -91,6 +91,20 @@ def test_logout_removes_results_and_labels_from_all_windows(page, secured):
     expect(other_window.locator("#user")).to_contain_text("some")
 
 
+def test_logout_without_a_connection_shows_a_note_until_the_broker_is_back(page, secured, axe):
+    log_in(page, secured, "all")
+    show_salaries(page)
+    page.context.set_offline(True)
+    click_button(page, "Log out")
+    expect(page.get_by_role("heading", name="logged out")).to_be_visible()
+    assert_no_secret(page)
+    assert find_violations(page, axe) == []
+    save_screenshots(page, "logout-offline")
+    page.context.set_offline(False)
+    expect_login_form_without_secret(page)
+    assert page.context.cookies() == []
+
+
 def test_next_user_finds_nothing_in_the_address_or_with_the_back_button(page, secured):
     log_in(page, secured, "all")
     page.evaluate("hash => { location.hash = hash }", f"data?thing=urn:{SECRET}")

@@ -6,12 +6,15 @@
 // - A note in sessionStorage tells the reloaded page why the login ended, and where the same user may continue.
 
 import { hasToken, session, userId } from "../api/session.js";
+import { el } from "../ui/dom.js";
 import { currentRoute, recordRoute, setRouteOwner } from "../ui/router.js";
 import { closeStorage, openUserStorage } from "../ui/storage.js";
 
 const NOTE_KEY = "triplewire-ended-login";
 const LOGIN_TAB_ID = "login";
 const DASHBOARDS_TAB_ID = "dashboards";
+const RETRY_MS = 2000;
+const TIMEOUT_MS = 15_000;
 
 let owner = null; // the user whose views the page shows
 let hiddenRoute = null; // the route that was blanked in this load of the page
@@ -84,6 +87,27 @@ function blankRoute() {
   history.replaceState(null, "", `#${LOGIN_TAB_ID}`);
 }
 
+/** Return whether a reload would get the page, or a proxy's login page, and not an error. */
+async function isPageReachable() {
+  const options = { cache: "no-store", redirect: "manual", signal: AbortSignal.timeout(TIMEOUT_MS) };
+  const response = await fetch(location.pathname, options).catch(() => null);
+  return response !== null && response.status < 500;
+}
+
+/** Reload the page. While the broker is down, show a note in place of the views, because an error page would stay. */
+async function reloadWhenReachable(title) {
+  if (!(await isPageReachable())) {
+    const text = "The broker does not respond. This page continues by itself when the broker is back.";
+    const note = el("div", { class: "empty-state", role: "alert" }, el("h1", {}, title), el("p", {}, text));
+    document.title = title;
+    document.body.replaceChildren(el("main", { class: "offline-page" }, note));
+    document.body.hidden = false;
+    do await new Promise(resolve => setTimeout(resolve, RETRY_MS));
+    while (!(await isPageReachable()));
+  }
+  location.reload();
+}
+
 /** Reload the page when the login ends or shrinks, and keep each user away from the others' entries in the history. */
 export function installLoginEnd() {
   addEventListener("popstate", () => (owner === null && !hasToken() ? hideUsersRoute() : claimRoute()));
@@ -96,11 +120,11 @@ export function installLoginEnd() {
       if (reason === "expiry") hideUsersRoute();
       else blankRoute();
     }
-    location.reload();
+    reloadWhenReachable(reason === "logout" ? "You are logged out" : "Your login has ended");
   });
   session.addEventListener("restrict", () => {
     document.body.hidden = true;
-    location.reload();
+    reloadWhenReachable("Your access has changed");
   });
   // The back button can revive a page as it was left, although the login may have ended since.
   addEventListener("pagehide", ({ persisted }) => {
