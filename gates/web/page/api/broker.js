@@ -15,6 +15,9 @@ export const COUNT_REMARK = isValidationEnabled ? " (including any changes of va
 const DESCRIPTION_TIMEOUT_MS = 15_000;
 const RESULT_FORMATS = "application/sparql-results+json, text/turtle;q=0.5";
 
+/** Source of the event "update", which says that an update of this page has changed the data. */
+export const ownUpdates = new EventTarget();
+
 /**
  * Send a query. Return { results, text, warning } for SELECT and ASK, and no `results` for CONSTRUCT and DESCRIBE.
  *
@@ -74,6 +77,7 @@ async function describeUpdate(receipt) {
     });
   });
   const advice = warning ? `. Warning: ${warning}` : "";
+  if (added !== 0 || removed !== 0) ownUpdates.dispatchEvent(new Event("update"));
   if (added === null) return { message: `Update done${advice}`, hasChanged: true };
   const hasChanged = added + removed > 0;
   const summary = hasChanged

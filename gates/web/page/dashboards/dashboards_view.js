@@ -4,8 +4,9 @@
 // the broker, it is #dashboards?stored=ID. Otherwise it contains the whole dashboard, as #dashboards?shared=..., and
 // the ID of one that this browser has saved is in the history entry's state, or in a link #dashboards?id=ID.
 
-import { hasToken, mayWriteGraph, session } from "../api/session.js";
+import { hasToken, may, mayWriteGraph, session } from "../api/session.js";
 import { DASHBOARDS_GRAPH } from "../rdf/derived_graphs.js";
+import { REPEAT_INTERVAL_S } from "../results/repeated_query.js";
 import { copyLink } from "../ui/clipboard.js";
 import { field, fileButton } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
@@ -338,9 +339,10 @@ export class DashboardsView {
     const warningBadge = [interruption ? "Reconnecting" : "Behind", "warning"];
     const histories = contents.filter(({ history }) => history);
     const isSilent = histories.length > 0 && histories.every(({ results }) => results.isSilent);
-    const liveBadge = isSilent ? ["No recent readings", "warning"] : ["Live", "success"];
+    const currentBadge = may("subscribe") ? ["Live", "success"] : [`Every ${REPEAT_INTERVAL_S} s`, ""];
+    const liveBadge = isSilent ? ["No recent readings", "warning"] : currentBadge;
     const [text, style] = (warning && warningBadge) || (states.includes("running") ? ["Loading…", ""] : liveBadge);
-    this.stateBadge.hidden = text === "Live" && !states.includes("live");
+    this.stateBadge.hidden = text === currentBadge[0] && !states.includes("live");
     this.stateBadge.className = `query-status badge ${style}`;
     setText(this.stateBadge, text);
     this.connectionNotice.hidden = !warning;

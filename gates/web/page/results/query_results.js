@@ -3,11 +3,12 @@
 // The current results stay until new ones arrive. So a subscription starts as `pendingSubscription`, and replaces
 // `subscription` only when its initial results arrive. A query with a syntax error ends nothing.
 //
-// If the broker refuses a subscription because the query reads a history, a repeated query takes its place.
+// If the user may not subscribe, or the broker refuses because the query reads a history, a repeated query takes the
+// subscription's place.
 
 import { sendQuery } from "../api/broker.js";
 import { client, describeInterruption } from "../api/client.js";
-import { session } from "../api/session.js";
+import { may, session } from "../api/session.js";
 import { tokenize, upperText } from "../rdf/tokenizer.js";
 import { parseTriples } from "../rdf/triples.js";
 import { FrameBatcher } from "../ui/batching.js";
@@ -154,11 +155,30 @@ export class QueryResults extends EventTarget {
       subscription.isRepeated = true;
       subscription.close = repeatQuery(signal => fetchRows(sparql, graphs, signal), handleChange, { onStatus, failed });
     };
+    if (!may("subscribe")) {
+      repeat();
+      this.subscribeWhenAllowed(subscription, graphs);
+      return;
+    }
     subscription.close = client.subscribe(sparql, handleChange, {
       parameters: graphs,
       onStatus,
       failed: error => (error.code === "history_not_live" ? repeat() : failed(error)),
     });
+  }
+
+  /** Replace a repeated query with a subscription as soon as the user gets that right, unless it is closed first. */
+  subscribeWhenAllowed(subscription, graphs) {
+    const { sparql, close } = subscription;
+    const checkRight = () => {
+      const pendingRun = this.pendingQuery ?? this.pendingSubscription ?? subscription; // a later run must not be canceled
+      if (may("subscribe") && pendingRun === subscription) this.run(sparql, { isLive: true, graphs });
+    };
+    session.addEventListener("change", checkRight);
+    subscription.close = () => {
+      session.removeEventListener("change", checkRight);
+      close();
+    };
   }
 
   handleStatus(subscription, status, error) {

@@ -1,14 +1,20 @@
-// The substitute for a subscription to a query that reads a history, which the broker cannot keep up to date.
+// The substitute for a subscription, if the query reads a history or the user may not subscribe.
 
+import { ownUpdates } from "../api/broker.js";
 import { ConnectionError } from "../api/connection_error.js";
 import { rowKey } from "../rdf/terms.js";
 
 export const REPEAT_INTERVAL_S = 30;
+const MIN_PAUSE_MS = 1000;
+const PAUSE_FACTOR = 10; // times the duration of a request, which limits the load while the page sends many updates
 const TIMEOUT_MS = 90_000; // a connection can die without closing
 const TEMPORARY_STATUSES = new Set([401, 429, 502, 503]);
 
+const sleep = ms => new Promise(resolve => setTimeout(resolve, ms));
+
 /**
- * Fetch a query's rows now, and again one interval after each response. Return a function that stops this.
+ * Fetch a query's rows now, and again one interval after each response, or sooner if the page itself changes the data.
+ * Return a function that stops this.
  *
  * The callbacks are those of the client's `subscribe`. Unlike a Poller, this continues in a hidden browser tab, whose
  * user may be waiting for a notification.
@@ -18,8 +24,15 @@ const TEMPORARY_STATUSES = new Set([401, 429, 502, 503]);
 export function repeatQuery(fetchRows, onChange, { onStatus, failed }) {
   const controller = new AbortController();
   let rows = [];
+  let endPause;
+  ownUpdates.addEventListener("update", () => endPause(), { signal: controller.signal });
   const refresh = async () => {
     if (controller.signal.aborted) return;
+    const startedAt = performance.now();
+    // The response may lack an update that arrives during the request, so that update ends the next pause too.
+    const updated = new Promise(resolve => {
+      endPause = resolve;
+    });
     try {
       const results = await fetchRows(AbortSignal.any([controller.signal, AbortSignal.timeout(TIMEOUT_MS)]));
       if (controller.signal.aborted) return;
@@ -33,7 +46,9 @@ export function repeatQuery(fetchRows, onChange, { onStatus, failed }) {
       if (!(error instanceof ConnectionError || TEMPORARY_STATUSES.has(error.status))) return failed(problem);
       onStatus("reconnecting", problem);
     }
-    setTimeout(refresh, REPEAT_INTERVAL_S * 1000);
+    const shortestPause = sleep(Math.max(MIN_PAUSE_MS, PAUSE_FACTOR * (performance.now() - startedAt)));
+    await Promise.race([sleep(REPEAT_INTERVAL_S * 1000), Promise.all([updated, shortestPause])]);
+    refresh();
   };
   refresh();
   return () => controller.abort();
