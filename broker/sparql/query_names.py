@@ -1,8 +1,8 @@
 """The IRIs that a query expects in the data, which a client can look up to find a misspelled one.
 
-Counting a pattern's matches does not reveal every such IRI. A path with `*` matches without its property, and an OPTIONAL
-removes no rows. The names in a CONSTRUCT template are left out, because the query creates them, and so are those in a
-SERVICE, whose data is elsewhere.
+Counting a pattern's matches does not reveal every such IRI. A path with `*` matches without its property, and an
+OPTIONAL removes no rows. The names in a CONSTRUCT template are left out, because the query creates them, and so are
+those in a SERVICE, whose data is elsewhere.
 """
 
 from __future__ import annotations
@@ -62,26 +62,36 @@ def _find_names(query: tree.Select) -> Iterator[Name]:
     pending: list[tuple[tree.TreeNode, _Place]] = [(query, _Place())]
     while pending:
         node, place = pending.pop()
-        match node:
-            case tree.Service():
-                continue
-            case tree.TriplesBlock(triples):
-                for triple in triples:
-                    yield from _find_in_triple(triple, place)
-            case tree.Values(rows=rows):
-                yield from place.name_iris((term for row in rows or () for term in row.values()), Role.VALUE)
-            case tree.BinaryOperationChain(("=",), operands) | tree.FunctionCall("IN" | "SAMETERM", operands):
-                # An IRI that is compared with a function's result, such as a datatype, need not be in any triple.
-                if not place.excludes_values and any(isinstance(operand, tree.Variable) for operand in operands):
-                    constants = (operand.constant for operand in operands if isinstance(operand, tree.Term))
-                    yield from place.name_iris(constants, Role.VALUE)
-            case tree.NamedGraphPattern(graph):
-                place = replace(place, graph=graph.text if isinstance(graph, tree.Constant) else None)
-            case tree.UnaryOperation("!"):
-                place = replace(place, is_required=False, excludes_values=not place.excludes_values)
-            case tree.OptionalPattern() | tree.Minus() | tree.Exists(is_negated=True):
-                place = replace(place, is_required=False)
-        pending += [(child, place) for child in reversed(tree.children_of(node))]
+        if not isinstance(node, tree.Service):
+            yield from _find_in_node(node, place)
+            inner_place = _enter_node(node, place)
+            pending += [(child, inner_place) for child in reversed(tree.children_of(node))]
+
+
+def _enter_node(node: tree.TreeNode, place: _Place) -> _Place:
+    """Return the place of a node's children."""
+    match node:
+        case tree.NamedGraphPattern(graph):
+            return replace(place, graph=graph.text if isinstance(graph, tree.Constant) else None)
+        case tree.UnaryOperation("!"):
+            return replace(place, is_required=False, excludes_values=not place.excludes_values)
+        case tree.OptionalPattern() | tree.Minus() | tree.Exists(is_negated=True):
+            return replace(place, is_required=False)
+    return place
+
+
+def _find_in_node(node: tree.TreeNode, place: _Place) -> Iterator[Name]:
+    match node:
+        case tree.TriplesBlock(triples):
+            for triple in triples:
+                yield from _find_in_triple(triple, place)
+        case tree.Values(rows=rows):
+            yield from place.name_iris((term for row in rows or () for term in row.values()), Role.VALUE)
+        case tree.BinaryOperationChain(("=",), operands) | tree.FunctionCall("IN" | "SAMETERM", operands):
+            # An IRI that is compared with a function's result, such as a datatype, need not be in any triple.
+            if not place.excludes_values and any(isinstance(operand, tree.Variable) for operand in operands):
+                constants = (operand.constant for operand in operands if isinstance(operand, tree.Term))
+                yield from place.name_iris(constants, Role.VALUE)
 
 
 def _find_in_triple(triple: tree.Triple, place: _Place) -> Iterator[Name]:

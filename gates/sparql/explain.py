@@ -16,8 +16,8 @@ rows?". A span is a pair of offsets in the query, in code points. The response h
 - `base`, `dataset`: The BASE declaration and the FROM clauses.
 - `where_span`: The span inside the braces of the WHERE clause.
 - `modifiers`: The keywords outside the WHERE clause that can remove rows, such as HAVING.
-- `names`: Up to 200 IRIs that the query expects in the data. Each has its `text`, `span`, `role`, the IRI of its `graph`,
-  and `is_required`, which is false inside OPTIONAL and negations.
+- `names`: Up to 200 IRIs that the query expects in the data. Each has its `text`, `span`, `role`, the IRI of its
+  `graph`, and `is_required`, which is false inside OPTIONAL and negations.
 
 /explain/removals takes an update in the same ways as /update, with the scope `update`. The client sends the resulting
 queries to /query, without dataset parameters. They count neither a quad that the update deletes and inserts again, nor
