@@ -159,3 +159,48 @@ def test_events_of_a_query_show_their_rows(browser, axe):
             audit_on_desktop_and_phone(page, axe, "query-stream")
     finally:
         broker.stop()
+
+
+def test_gap_that_outlasts_the_replay_buffer_is_shown(browser, axe):
+    broker = RunningBroker.start("--set=streams.events.history_items=4")
+    try:
+        with open_page(browser, broker.http, "streams", expected=("Failed to load",)) as page:
+            # The page's connections stay open while it is offline, so the test ends them as a network would.
+            page.evaluate("""() => {
+                const realFetch = fetch;
+                window.fetch = async (...request) => {
+                    const response = await realFetch(...request);
+                    if (!response.headers.get("Content-Type")?.includes("event-stream")) return response;
+                    const { signal } = (window.connection = new AbortController());
+                    return new Response(response.body.pipeThrough(new TransformStream(), { signal }), response);
+                };
+            }""")
+            subscribe_to_events(page)
+            bodies = page.locator("#panel-streams .grid tbody tr:not(.gap) td:last-child")
+            notice = page.locator(".event-log .notice")
+
+            def publish_while_away(numbers):
+                page.route("**/events/stream*", lambda route: route.abort())
+                page.evaluate("connection.abort(new TypeError('lost'))")
+                expect(page.locator("#stream-state")).to_contain_text("lost")
+                for number in numbers:
+                    publish(broker, f"m{number}")
+                page.unroute_all(behavior="wait")
+                expect(page.locator("#stream-state")).to_have_text("subscribed to events")
+
+            publish_while_away([0, 1])
+            expect(bodies).to_have_text(["m1", "m0"])
+            expect(notice).to_be_hidden()
+            publish_while_away(range(2, 20))
+            publish(broker, "m20")
+            expect(bodies.first).to_have_text("m20")
+            expect(notice).to_contain_text("1 gap")
+            *later, gap, _, _ = bodies.all_text_contents()
+            assert "missing" in gap
+            expect(page.locator("#stream-rate")).to_contain_text(f"{len(later) + 2} events")
+            audit_on_desktop_and_phone(page, axe, "stream-gap")
+            click_button(page, "Stop")
+            subscribe_to_events(page)
+            expect(notice).to_be_hidden()
+    finally:
+        broker.stop()

@@ -14,10 +14,14 @@ const MAX_BODY_CHARACTERS = 10_000;
 const CHART_SECONDS = 60;
 const RATE_SECONDS = 10;
 
-// The types of a query's stream that say what has become of the rows in the body
+// The types of the events that stand for others, which the replay buffer or a relay no longer had
+const GAP_TYPES = ["Triplewire-History-Gap", "Triplewire-Gap"];
+const GAP_ROW = { type: "gap", source: "", syntax: "", body: "Events may be missing here." };
+// The types of a query's stream say what has become of the rows in the body.
 const TYPE_STYLES = new Map([
   ["added", "success"],
   ["removed", "error"],
+  [GAP_ROW.type, "warning"],
 ]);
 
 const currentSecond = () => Math.floor(Date.now() / 1000);
@@ -26,6 +30,7 @@ const currentSecond = () => Math.floor(Date.now() / 1000);
 export class EventLog {
   constructor(...controls) {
     this.summary = el("span", { id: "stream-rate", class: "muted" });
+    this.gapNotice = el("p", { class: "notice warning", role: "status", hidden: true });
     this.chart = createChartCard("Events", "per second", "Measuring…");
     this.grid = new Grid("Events", {
       renderCells: ({ time, type, source, syntax, body }) => [
@@ -50,6 +55,7 @@ export class EventLog {
       "div",
       { class: "event-log", hidden: true },
       toolRow(...controls, el("span", { class: "spacer" }), this.summary),
+      this.gapNotice,
       this.chart.element,
       this.grid.element,
       this.placeholder,
@@ -61,7 +67,8 @@ export class EventLog {
     this.batcher.clear();
     this.title = stream.title;
     this.rows = [];
-    this.eventCount = 0;
+    this.eventCount = this.gapCount = 0;
+    this.gapNotice.hidden = true;
     this.countsBySecond = new Map();
     this.startSecond = currentSecond();
     this.example.hidden = stream.type !== "publish";
@@ -82,10 +89,24 @@ export class EventLog {
   }
 
   push(data) {
+    // A busy stream has too many events to parse them all.
+    const event = GAP_TYPES.some(type => data.includes(type)) && parseEvent(data);
+    if (event && GAP_TYPES.includes(event.type)) return this.addGap(event.time);
     const second = currentSecond();
     this.countsBySecond.set(second, (this.countsBySecond.get(second) ?? 0) + 1);
     this.eventCount += 1;
     this.batcher.push(data);
+  }
+
+  /** Mark where events were missed. The notice stays after that row has left the table. */
+  addGap(time) {
+    this.batcher.flush();
+    this.gapCount += 1;
+    this.rows = [{ ...GAP_ROW, time }, ...this.rows].slice(0, MAX_EVENTS);
+    this.showRows();
+    this.gapNotice.hidden = false;
+    const gaps = pluralize(this.gapCount, "gap");
+    setText(this.gapNotice, `Events may be missing: this list has ${gaps} that the broker could not fill.`);
   }
 
   addEvents(events) {

@@ -10,9 +10,12 @@ const MAX_EVENT_CHARACTERS = 16 * 1024 * 1024;
 
 /** Stream of server-sent events that reconnects automatically and resumes after the last event ID. */
 export class EventStream {
-  /** @param callbacks `onEvent(data)`, `onConnect()`, `onDisconnect()`, and `onEnd(reason)` for a permanent error. */
+  /**
+   * @param callbacks `onEvent(data)`, `onConnect()`, `onDisconnect()`, and `onEnd(reason)` for a permanent error.
+   *   If the server no longer has the events since the last one, `onEvent` gets an event that says so.
+   */
   constructor(url, callbacks) {
-    this.url = url;
+    this.url = `${url}${url.includes("?") ? "&" : "?"}gap-event=1`;
     this.callbacks = callbacks;
     this.abortController = new AbortController();
     this.lastEventId = null;
@@ -72,7 +75,8 @@ export class EventStream {
     const fieldValues = name => fields.filter(field => field[1] === name).map(field => field[2]);
     this.lastEventId = fieldValues("id").at(-1) ?? this.lastEventId;
     const data = fieldValues("data").join("\n");
-    if (fieldValues("event").at(-1) === "error") throw createResponseError(data, 0);
-    if (data) this.callbacks.onEvent(data);
+    const name = fieldValues("event").at(-1);
+    if (name === "error") throw createResponseError(data, 0);
+    if (data && name !== "position") this.callbacks.onEvent(data);
   }
 }
