@@ -112,7 +112,7 @@ def test_bikes_in_each_area_are_one_tile_with_its_past_that_follows_readings_and
 
         def read_past():
             _, *rows = save_csv(page, "Bikes in each area")
-            values = {(datetime.fromisoformat(time), area.split(":")[-1]): float(n) for time, area, n, _ in rows}
+            values = {(datetime.fromisoformat(time), area.split(":")[-1]): float(n) for time, area, n, *_ in rows}
             return {key: round(value, 6) for key, value in values.items() if key[0] in hours}
 
         until_handled(page, lambda: read_past() == expected)

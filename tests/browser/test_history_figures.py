@@ -150,7 +150,7 @@ def check_daily_use(page, title, town, length):
         if day + DAY > town.now - length
         for district, rate in zip(DISTRICTS, DISTRICT_KWH_PER_HOUR, strict=True)
     }
-    assert {(datetime.fromisoformat(time), name): float(kwh) for time, name, kwh, _ in rows} == pytest.approx(expected)
+    assert {(datetime.fromisoformat(time), name): float(kwh) for time, name, kwh, *_ in rows} == pytest.approx(expected)
 
 
 def test_numbers_are_true_at_each_range_and_on_a_phone_after_each_tile_is_saved_again(visit, broker, town):
@@ -206,7 +206,7 @@ def test_fixed_period_has_its_exact_total_and_marks_the_days_that_it_cuts(visit,
     for title, number in (("Total", 50 * rate), ("Difference", 50 * rate), ("Resets", 0)):
         expect_numbers(page, title, number)
     expect_chart(page, "Days", "3 points.*Incomplete: 2 points")
-    assert [float(kwh) / rate for _, kwh, _ in save_csv(page, "Days")[1:]] == pytest.approx([17, 24, 9])
+    assert [float(kwh) / rate for _, kwh, *_ in save_csv(page, "Days")[1:]] == pytest.approx([17, 24, 9])
 
 
 def test_history_is_found_grouped_and_pinned_without_a_query(visit, town, axe):

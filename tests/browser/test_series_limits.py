@@ -126,10 +126,10 @@ def test_tile_counts_an_amount_for_the_day_that_it_ends(shared_page, broker):
     rain = {"name": "readings", "keys": keys, "aggregate": "sum", "every": "P1D"}
     show(page, broker, {"title": "Rain", "history": rain, "options": {"type": "bar"}})
     expect_chart(page, "Rain", "2 points")
-    assert [row[-3] for row in save_csv(page, "Rain")[1:]] == ["2", "20"]
+    assert [row[-4] for row in save_csv(page, "Rain")[1:]] == ["2", "20"]
     choose_action(page, "Actions for Rain", "Edit")
     page.get_by_label("A point counts for").select_option("end")
     with page.expect_response(re.compile("closed=end")):
         save_dialog(page)
     expect_chart(page, "Rain", "2 points")
-    assert [row[-3] for row in save_csv(page, "Rain")[1:]] == ["20", "2"]
+    assert [row[-4] for row in save_csv(page, "Rain")[1:]] == ["20", "2"]

@@ -143,7 +143,7 @@ def test_group_is_not_split_by_limits_and_has_no_value_in_mixed_units(shared_pag
     for title in ("Mean", "Quantities"):
         expect(note(page, title)).to_contain_text("°C and")
         expect(quantities(page, title)).to_have_text(["\u2013"])
-    assert {(area, unit) for _, area, _, _, unit in save_csv(page, "Areas")[1:]} == {("North", "°C")}
+    assert {(area, unit) for _, area, *_, unit in save_csv(page, "Areas")[1:]} == {("North", "°C")}
     with page.expect_download() as saved:
         choose_action(page, "Actions for Areas", "Save as CSV")
     assert saved.value.suggested_filename.endswith("-incomplete.csv")
@@ -181,7 +181,7 @@ def test_file_of_daily_sums_has_the_local_days_of_the_bars(browser, broker):
     post_update(broker, build_storing_update("days", {"title": "Days", "tiles": [days]}))
     with open_page(browser, broker.http, "dashboards?stored=days", timezone_id="Europe/Oslo") as page:
         expect(page.locator(".tile .chart-plot")).to_have_accessible_name(re.compile("3 points"))
-        assert [(row[0], row[-3], row[-1]) for row in save_csv(page, "Days")[1:]] == [
+        assert [(row[0], row[-4], row[-1]) for row in save_csv(page, "Days")[1:]] == [
             ("2020-10-24T00:00:00+02:00", "25", "kWh"),
             ("2020-10-25T00:00:00+02:00", "26", "kWh"),
             ("2020-10-26T00:00:00+01:00", "27", "kWh"),

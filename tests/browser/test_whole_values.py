@@ -86,21 +86,21 @@ def test_file_has_the_drawn_keys_and_says_so_if_all_are_too_many_rows(browser, b
 
 def test_file_marks_the_week_that_the_period_cuts(page):
     headings, *lines = save_csv(page, "Weeks")
-    assert headings == ["time", "meter", "sum", "complete"]
-    assert [line[2:] for line in lines if line[1] == METERS[-1]] == [["28", "true"], ["8", "false"]]
+    assert headings == ["time", "meter", "sum", "readings", "incomplete"]
+    assert [line[2:] for line in lines if line[1] == METERS[-1]] == [["28", "28", ""], ["8", "8", "true"]]
 
 
 def test_first_day_of_a_key_is_incomplete_beside_older_keys(page):
-    incomplete = [line[:3] for line in save_csv(page, "Days")[1:] if line[-1] == "false"]
+    incomplete = [line[:3] for line in save_csv(page, "Days")[1:] if line[-1] == "true"]
     assert incomplete == [["2020-05-05T00:00:00+00:00", METERS[2], "2"]]
 
 
 def test_sum_is_incomplete_where_a_key_lacks_readings(page):
-    days = [(int(total), is_complete == "true") for _, total, is_complete in save_csv(page, "Sum")[1:]]
-    assert days == [(96, True), (98, False), (100, True), (96, False), *[(100, True)] * 5]
+    days = [(int(total), mark == "true") for _, total, _, mark in save_csv(page, "Sum")[1:]]
+    assert days == [(96, False), (98, True), (100, False), (96, True), *[(100, False)] * 5]
     expect(tile(page, "Sum").locator(".chart-plot")).to_have_accessible_name(re.compile("Incomplete: 2 points"))
     expect(tile(page, "Total").locator(".drawing-note")).to_contain_text("Incomplete")
-    assert save_csv(page, "Total")[1][1:] == ["890", "false"]
+    assert save_csv(page, "Total")[1][1:] == ["890", "890", "true"]
     tile(page, "Sum").scroll_into_view_if_needed()
     save_screenshots(page, "incomplete-sum")
 

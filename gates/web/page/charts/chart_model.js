@@ -14,6 +14,7 @@ import { rowKey, termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { ColumnFormat } from "./column_format.js";
 import { COUNT_WORDS, classifyColumns, countDistinct, lastWord } from "./columns.js";
 import { findGaps, findPeriod, hasWholeNumbers, isCountVariable } from "./counts.js";
+import { findLineGaps } from "./line_gaps.js";
 import { findYearVariable, isRanking, readYear } from "./years.js";
 
 export const CHART_TYPES = [
@@ -46,7 +47,7 @@ const PLOT_TIME = Symbol("plot time"); // cached in a term, because live results
  *   the `type`, `columns` and `keys` in use; `itemCount`, which includes items beyond the limits;
  *   `incompleteRowCount`, the number of rows that lack a number or a time; `hasTime`, whether a time axis is possible;
  *   and `hasYears`, whether the times of the points are years instead of milliseconds. A panel of counts also has
- *   their `period`, and its series have a point with the value null wherever a line must be interrupted.
+ *   their `period`. A series has a point with the value null wherever its line must be interrupted.
  */
 export function planChart(variables, rows, options = {}, sparql = "", textOf = termText) {
   const { type, keys, columns, hasTime, hasYears } = chooseLayout(variables, rows, options, sparql);
@@ -86,7 +87,7 @@ export function planChart(variables, rows, options = {}, sparql = "", textOf = t
   const countPanels = type === "line" ? panels.filter(holdsCounts) : [];
   for (const panel of countPanels) panel.period = findPeriod(panel.items, hasYears);
   const hasColumns = type === "line" && mayGuess && suitsColumns(panels, hasYears);
-  if (!hasColumns) countPanels.forEach(interruptLines);
+  if (type === "line" && !hasColumns) for (const panel of panels) interruptLines(panel, hasYears);
   return {
     type: hasColumns ? "column" : type,
     hasTime,
@@ -118,8 +119,12 @@ function suitsColumns(panels, hasYears) {
   return panels.some(({ period, items }) => items.some(series => findGaps(series, period).length > 0));
 }
 
-function interruptLines({ period, items }) {
-  for (const series of items) series.points = series.points.concat(findGaps(series, period));
+/** Add a gap for each empty period of counts, and for each pause in readings. Figures by year are not readings. */
+function interruptLines({ period, items }, hasYears) {
+  if (hasYears && !period) return;
+  const listReadings = ({ points }) => points.map(([time]) => ({ time })).sort((a, b) => a.time - b.time);
+  for (const series of items)
+    series.points = series.points.concat(period ? findGaps(series, period) : findLineGaps(listReadings(series)));
 }
 
 /** Return { type, keys, columns, hasTime, hasYears }. Years become the time axis if the rows have no finer time. */

@@ -1,6 +1,7 @@
 // Canvas drawing that uPlot's own lines lack: gaps, steps, bars, ranges, partial values, shaded periods and limits.
 
 import { LABEL_FONT, measureText } from "./text.js";
+import { findExtent } from "./values.js";
 
 const EXCESS_OPACITY = 0.35;
 const EXCESS_PIXELS = 8;
@@ -135,7 +136,7 @@ function addLine(path, positions) {
 }
 
 const findMinSpacing = positions =>
-  positions.length < 2 ? 0 : Math.min(...positions.slice(1).map((position, index) => position - positions[index]));
+  positions.length < 2 ? 0 : findExtent(positions.slice(1).map((position, index) => position - positions[index]))[0];
 
 /** Hatch periods, each [start, end], across the plot's height. */
 export function shadePeriods(plot, periods, color) {

@@ -18,6 +18,7 @@ import {
   drawPartialLine,
   layOutLimitLabels,
   shadePeriods,
+  splitAtGaps,
 } from "./paths.js";
 import { downloadChartAsPng } from "./png_export.js";
 import { collectLimits } from "./series_limits.js";
@@ -188,11 +189,16 @@ export class TimeChart {
       this.details.levels?.join(" or ") ?? `${formatNumber(min)} to ${formatNumber(max)} ${this.unit}`.trimEnd();
     const exceededLimits = this.visibleLimits.filter(({ isExceeded }) => isExceeded);
     const partialCount = this.visibleSeries.reduce((count, { partialTimes }) => count + partialTimes.size, 0);
+    const gapCount = this.visibleSeries.reduce(
+      (count, { pointsAndGaps }) => count + Math.max(0, splitAtGaps(pointsAndGaps).length - 1),
+      0,
+    );
     const formatRange = range => range.map(this.timeUnit.format).join(" to ");
     return (
       `${this.visibleSeries.length} ${this.states ? "lanes" : "series"}, ${pluralize(points.length, "point")}, ` +
       `${values}, from ${formatRange(this.dataRange)}` +
       (this.zoomRange ? `, zoomed to ${formatRange(this.zoomRange)}` : "") +
+      (gapCount && !this.hasBars ? `, with ${pluralize(gapCount, "gap")}` : "") +
       (partialCount ? `. Incomplete: ${pluralize(partialCount, "point")}` : "") +
       exceededLimits.map(({ text }) => `. ${text} at times`).join("")
     );

@@ -237,10 +237,10 @@ class AggregationContent extends HistoryContent {
   /** Describe the columns of a file, which has the totals if the whole range is one interval. */
   tabulate({ aggregate, hasTotals }) {
     const listRecords = ({ points, total }) =>
-      (hasTotals ? [total].filter(Boolean) : points).map(({ time, end, value, isPartial }) => ({
+      (hasTotals ? [total].filter(Boolean) : points).map(({ time, end, value, readingCount, isPartial }) => ({
         period: [time, end],
-        values: [value ?? "", !isPartial],
+        values: [value ?? "", readingCount, isPartial || ""], // "false" would say that the interval is complete
       }));
-    return { valueHeadings: [aggregate, "complete"], listRecords };
+    return { valueHeadings: [aggregate, "readings", "incomplete"], listRecords };
   }
 }

@@ -1,11 +1,12 @@
 // One aggregate of a history for each interval, of single keys or of groups that a query forms. The broker computes it.
 
-import { fetchHistoryRows, parseTime, toParameter } from "../api/histories.js";
+import { parseTime, toParameter } from "../api/histories.js";
 import { findExtent } from "../charts/values.js";
 import { rowKey, termToNumber } from "../rdf/terms.js";
 import { formatNumber } from "../ui/format.js";
 import { AGGREGATES, HELD_AGGREGATES, METER_AGGREGATES, WHOLE_RANGE } from "./aggregates.js";
 import { CALENDAR_INTERVALS, findIntervalEnd } from "./calendar_intervals.js";
+import { READING_COUNT, fetchCountedRows } from "./counted_rows.js";
 import { markCoverage } from "./coverage.js";
 import { IntervalReader, MAX_REREAD_DELAY_MS, deleteFrom } from "./interval_reader.js";
 import { Pacer } from "./pacer.js";
@@ -155,8 +156,8 @@ export class Aggregation extends SeriesSet {
     const marginMs = interval.ms + (interval.days || interval.months ? CLOCK_CHANGE_MS : 0);
     const [from, to] = [Math.max(earliest, start - marginMs), Math.min(latest, end + marginMs)].map(toParameter);
     const load = timezone => {
-      const intervals = { from, to, every: interval.duration, align: "calendar", timezone };
-      this.reader = new IntervalReader(history.name, { ...this.parameters, ...intervals }, interval.ms);
+      const parameters = { ...this.parameters, from, to, every: interval.duration, align: "calendar", timezone };
+      this.reader = new IntervalReader(history.name, parameters, interval.ms, fetchCountedRows);
       return this.reader.load(signal);
     };
     const { variables, rows } = await loadInLocalZone(load);
@@ -173,14 +174,14 @@ export class Aggregation extends SeriesSet {
     const [time, end] = this.fixedPeriod ?? [now - roundingMs - this.spanMs, now];
     // The browser's clock can be behind the time of the latest reading.
     const [from, to] = [time, this.bounds[1]].map(toParameter);
-    const { rows } = await fetchHistoryRows(this.history.name, { ...this.parameters, from, to }, signal);
+    const { rows } = await fetchCountedRows(this.history.name, { ...this.parameters, from, to }, signal);
     const readTotal = row => ({ time: parseTime(row.time.value), end, ...this.readValue(row) });
     this.totalsById = new Map(rows.map(row => [rowKey(row, this.labelColumns), readTotal(row)]));
     this.totalsReadAt = now;
   }
 
   readValue(row) {
-    return { value: termToNumber(row[this.aggregate]), keyCount: countKeys(row) };
+    return { value: termToNumber(row[this.aggregate]), keyCount: countKeys(row), readingCount: row[READING_COUNT] };
   }
 
   addRows(rows) {

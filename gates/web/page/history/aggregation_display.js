@@ -10,9 +10,8 @@ import { el, setText } from "../ui/dom.js";
 import { formatAge } from "../ui/format.js";
 import { ADDITIVE_AGGREGATES, COMBINATIONS } from "./aggregates.js";
 import { describeSpan, labelInterval, listIntervals } from "./calendar_intervals.js";
-import { coversInterval, describeCoverage } from "./coverage.js";
+import { coversInterval, describeCoverage, describeReadingCounts } from "./coverage.js";
 import { HistoryDrawing } from "./history_display.js";
-import { findPauses } from "./history_model.js";
 import { UNKNOWN_UNIT } from "./key_units.js";
 
 const EMPTY_TEXT = "No values in this period.";
@@ -51,7 +50,7 @@ export class AggregationChart extends AggregationDisplay {
   drawSeries(series, aggregation) {
     const { missingPeriods } = this;
     const { timeRange, zoomRange } = this.history;
-    const { interval, isFilled, silence, title } = aggregation;
+    const { history, interval, silence, title } = aggregation;
     const intervals = series.flatMap(({ points }) => points);
     const endsByTime = new Map(intervals.map(({ time, end }) => [time, end]));
     // The axis has room for the whole of each bar, and for the point of an interval that began before the range.
@@ -61,7 +60,10 @@ export class AggregationChart extends AggregationDisplay {
     const partialHint =
       intervals.some(({ isPartial }) => isPartial) && (this.hasBars ? "pale:\u00a0incomplete" : "○\u00a0incomplete");
     const description = describeAggregation(`${title} per ${interval.name}`, aggregation);
-    setText(this.caption, [loneName, description, partialHint].filter(Boolean).join(" · "));
+    // The present interval has few readings, and would hide an outage in one that is not marked.
+    const unmarkedIntervals = intervals.filter(({ isPartial }) => !isPartial);
+    const counts = aggregation.aggregate !== "count" && describeReadingCounts(unmarkedIntervals, history);
+    setText(this.caption, [loneName, description, partialHint, counts].filter(Boolean).join(" · "));
     this.chart.zoomRange = zoomRange;
     this.chart.startAtZero = this.hasBars || ADDITIVE_AGGREGATES.includes(aggregation.aggregate);
     this.chart.show(
@@ -69,9 +71,13 @@ export class AggregationChart extends AggregationDisplay {
         id,
         format,
         name: name || this.label,
-        points: toLine(points, isFilled),
+        points: toLine(points),
         partialTimes: new Set(points.filter(({ isPartial }) => isPartial).map(({ time }) => time)),
-        describeTime: time => describeCoverage(points.find(point => point.time === time)),
+        describeTime: time =>
+          describeCoverage(
+            points.find(point => point.time === time),
+            history,
+          ),
       })),
       {
         timeRange: axisRange,
@@ -117,7 +123,7 @@ export class TrendNumbers extends AggregationDisplay {
         isOld,
         format,
         value: finalPoints[index]?.value ?? null,
-        trend: renderTrendLine(toLine(trendPoints, aggregation.isFilled), history.timeRange, format),
+        trend: renderTrendLine(toLine(trendPoints), history.timeRange, format),
       };
     });
     const caption = series.length > 1 && [title, sharedSpan].filter(Boolean).join(" · ");
@@ -148,7 +154,9 @@ export class TotalBars extends AggregationDisplay {
       }))
       .filter(({ value }) => Number.isFinite(value));
     const span = bars.length ? describeSpan(findExtent(bars.flatMap(bar => bar.span))) : describeEmptiness(series);
-    setText(this.caption, `${describeAggregation(aggregation.title, aggregation)} · ${span}`);
+    const description = describeAggregation(aggregation.title, aggregation);
+    const counts = aggregation.aggregate !== "count" && describeReadingCounts(bars, aggregation.history);
+    setText(this.caption, [description, span, counts].filter(Boolean).join(" · "));
     this.chart.show(bars);
     return describeLostKeys(bars.filter(({ lostKeyCount }) => lostKeyCount > 0));
   }
@@ -190,10 +198,10 @@ function describeAggregation(description, { labelColumns, selection: { combine }
   return `${description}, ${COMBINATIONS.get(combine).toLowerCase()} ${scope}`;
 }
 
-/** Convert intervals to the points of a TimeChart, with a gap where no value held, or after an unusual pause. */
-function toLine(intervals, isFilled) {
-  const points = intervals.map(({ time, value }) => [time, value]);
-  const isBeforeGap = ({ time, end }, index) => intervals[index + 1]?.time > end + (end - time) / 2;
-  const gapTimes = isFilled ? intervals.filter(isBeforeGap).map(({ end }) => end) : findPauses(points);
-  return [...points, ...gapTimes.map(time => [time, null])].sort((a, b) => a[0] - b[0]);
+/** Convert intervals to the points of a TimeChart, with a gap for each run of intervals that have no value. */
+function toLine(intervals) {
+  return intervals.flatMap(({ time, end, value }, index) => {
+    const isBeforeGap = intervals[index + 1]?.time > end + (end - time) / 2;
+    return [[time, value], ...(isBeforeGap ? [[end, null]] : [])];
+  });
 }

@@ -10,6 +10,7 @@ import { el, pluralize } from "../ui/dom.js";
 import { formatAge, formatDateTime, formatNumber } from "../ui/format.js";
 import { labeledButton } from "../ui/icons.js";
 import { COUNTING_AGGREGATES } from "./aggregates.js";
+import { nameReading } from "./coverage.js";
 import { planHistory } from "./history_model.js";
 
 const MAX_TABLE_ROWS = 100;
@@ -157,7 +158,15 @@ export class HistoryDisplay extends HistoryDrawing {
     const hasOnlyOlderPoints = Number.isFinite(latestTime) && latestTime < timeRange[0];
     const hint = hasOnlyOlderPoints ? ` The history ends at ${formatDateTime(latestTime)}.` : "";
     this.chart.zoomRange = zoomRange;
-    this.chart.show(series, { timeRange, levels, shadedPeriods, emptyText: `No values in this period.${hint}` });
+    const lines = series.map(item => {
+      const describeTime = time => {
+        const { count } = item.ownPoints.find(point => point.time === time) ?? {};
+        const readings = item.isAggregated && count >= 0 ? ` (${pluralize(count, nameReading(excerpt.history))})` : "";
+        return formatDateTime(time) + readings;
+      };
+      return { ...item, describeTime };
+    });
+    this.chart.show(lines, { timeRange, levels, shadedPeriods, emptyText: `No values in this period.${hint}` });
   }
 
   drawTable(series) {

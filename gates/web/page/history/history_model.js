@@ -1,11 +1,9 @@
 // Derives a drawing from an excerpt of a history. Nothing here depends on the page.
 
+import { findLineGaps } from "../charts/line_gaps.js";
 import { countValues } from "./excerpt.js";
-import { findSilenceLimit, findUsualSpacing } from "./recency.js";
 
 const MAX_LEVELS = 8;
-const MAX_SPACING_FACTOR = 3; // aggregates that are this many times further apart than usual are not joined
-const NEARBY_SPACINGS = 4; // on each side of a pause
 const BOOLEAN_LEVELS = ["false", "true"];
 const LOW_LEVELS = ["off", "idle", "closed", "ok", "normal", "low", "medium"]; // from the bottom; others follow alphabetically
 
@@ -34,14 +32,12 @@ export function planHistory(excerpt, period, textOf) {
   const values = allSeries.flatMap(({ points }) => points).filter(({ count }) => count > 0);
   const convertSeries = (series, convertPoint) => {
     const points = series.points.map(convertPoint);
-    // A state usually holds until the next one, however irregular the changes are.
-    const canPause = !series.isStepped || history.max_hold_s;
-    const pauseTimes = series.isAggregated ? findPauses(points) : canPause ? findSilences(points, history) : [];
     // The broker does not know how long a value held in a period that it lacks.
-    const gapTimes = [...missingPeriods.map(([start]) => start), ...pauseTimes];
+    const gapTimes = missingPeriods.map(([start]) => start);
     // A fixed period can reach into the future, of which the last value says nothing.
     if (series.isStepped && period[1] > Date.now()) gapTimes.push(Math.max(Date.now(), points.at(-1)?.[0] ?? 0));
-    return { ...series, points: [...points, ...gapTimes.map(time => [time, null])] };
+    const gaps = [...findPauses(series, excerpt), ...gapTimes.map(time => [time, null])];
+    return { ...series, points: [...points, ...gaps] };
   };
 
   if (interval || 2 * values.filter(lacksNumber).length <= values.length) {
@@ -74,26 +70,14 @@ function sliceWithNeighbors(points, [start, end]) {
   return points.slice(Math.max(0, firstIndex), lastIndex < 0 ? points.length : lastIndex + 1);
 }
 
-/** Return a time within each long pause. Aggregates do not say whether the value was removed before a pause. */
-export function findPauses(points) {
-  const spacings = points.slice(1).map(([time], index) => time - points[index][0]);
-  const usualSpacing = findUsualSpacing(points.map(([time]) => time));
-  return spacings.flatMap((spacing, index) =>
-    spacing > MAX_SPACING_FACTOR * usualSpacing ? [points[index][0] + spacing / 2] : [],
-  );
-}
-
-/** Return each time at which a key fell silent. Only nearby readings count, because a key can change its rate. */
-function findSilences(points, history) {
-  const spacings = points.map(([time], index) => (points[index + 1]?.[0] ?? Date.now()) - time);
-  return spacings.flatMap((spacing, index) => {
-    const nearbySpacings = [
-      ...spacings.slice(Math.max(0, index - NEARBY_SPACINGS), index),
-      ...spacings.slice(index + 1, Math.min(index + 1 + NEARBY_SPACINGS, spacings.length - 1)),
-    ];
-    const limitMs = findSilenceLimit(history, Math.max(0, ...nearbySpacings) || spacing);
-    return spacing > limitMs ? [points[index][0] + limitMs] : [];
-  });
+/** Return the gaps of a series where its key was silent or had no value. */
+function findPauses({ points, isAggregated, isStepped }, { history, interval }) {
+  const intervalMs = isAggregated ? interval.ms : 0;
+  // The aggregates of states are filled, so that an interval without one had no value.
+  if (!history.time) return isAggregated ? findLineGaps(points, { intervalMs, maxHoldMs: 0 }) : [];
+  if (history.max_hold_s) return findLineGaps(points, { intervalMs, maxHoldMs: 1000 * history.max_hold_s });
+  // A state usually holds until the next one, however irregular the changes are.
+  return isStepped ? [] : findLineGaps(points, { intervalMs });
 }
 
 function sortLevels(texts) {

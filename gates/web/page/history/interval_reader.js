@@ -13,9 +13,12 @@ export const MAX_REREAD_DELAY_MS = 15_000; // with `fill`, the present interval 
 
 /** Reader of the rows of one request, and of their later changes. */
 export class IntervalReader {
-  /** @param parameters Those of the request, which has `every`. `intervalMs` is about the length of that interval. */
-  constructor(name, parameters, intervalMs) {
-    Object.assign(this, { name, parameters });
+  /**
+   * @param parameters Those of the request, which has `every`. `intervalMs` is about the length of that interval.
+   * @param fetchRows Sends that request, as `fetchHistoryRows` does.
+   */
+  constructor(name, parameters, intervalMs, fetchRows = fetchHistoryRows) {
+    Object.assign(this, { name, parameters, fetchRows });
     this.rereadDelayMs = Math.min(intervalMs, MAX_REREAD_DELAY_MS);
     this.pacer = new Pacer();
   }
@@ -63,7 +66,7 @@ export class IntervalReader {
     const isWhole = start === -Infinity || start <= Date.parse(this.parameters.from);
     const from = isWhole ? this.parameters.from : new Date(start).toISOString();
     const readAt = Date.now();
-    const response = await fetchHistoryRows(this.name, { ...this.parameters, from }, signal);
+    const response = await this.fetchRows(this.name, { ...this.parameters, from }, signal);
     this.readAt = readAt;
     if (isWhole || response.warning) this.warning = response.warning;
     this.lastIntervalTime = response.rows.reduce((latest, { time }) => Math.max(latest, parseTime(time.value)), start);

@@ -20,7 +20,7 @@ const CHECK_INTERVAL_MS = 60_000;
 const findMedian = numbers => numbers.toSorted((a, b) => a - b)[Math.floor((numbers.length - 1) / 2)];
 
 /** Return the usual distance between rising times, or undefined for fewer than two. */
-export const findUsualSpacing = times => findMedian(times.slice(1).map((time, index) => time - times[index]));
+const findUsualSpacing = times => findMedian(times.slice(1).map((time, index) => time - times[index]));
 
 /** Return for how long a key of a history can lack a reading before the key counts as silent. */
 export function findSilenceLimit(history, spacingMs) {
@@ -39,7 +39,7 @@ export class Recency {
     Object.assign(this, { history, end, usesLaterReadings });
     this.parameters = { ...keyParameters, to: toParameter(end) };
     this.spacingMs = 0; // of a typical key, or 0 if that is unknown
-    this.keys = []; // each is { id, row, time, isSilent }, where `row` also has the labels of the key
+    this.keys = []; // each is { id, row, time, limitMs, isSilent }, where `row` also has the labels of the key
     this.spacingsById = new Map();
     this.firstTimesById = new Map();
   }
@@ -74,7 +74,7 @@ export class Recency {
     this.keys = (hasMore ? [] : rows).map(row => {
       const [id, time] = [rowKey(row, history.key_columns), parseTime(row.time.value)];
       const limitMs = findSilenceLimit(history, this.spacingsById.get(id) ?? this.spacingMs);
-      return { id, row, time, isSilent: present - time > limitMs };
+      return { id, row, time, limitMs, isSilent: present - time > limitMs };
     });
     this.checkedAt = present;
   }
