@@ -5,10 +5,12 @@ from __future__ import annotations
 import csv
 import io
 import json
+import os
 import uuid
 
 import httpx
 from browser.actions import click_button
+from browser.audit import save_screenshots
 from playwright.sync_api import expect
 from support.waiting import TIMEOUT_S
 
@@ -47,6 +49,19 @@ def save_csv(page, title):
     with page.expect_download() as saved:
         choose_action(page, f"Actions for {title}", "Save as CSV")
     return list(csv.reader(io.StringIO(saved.value.path().read_bytes().decode(), newline="")))
+
+
+def save_both_widths(page, name):
+    """Save screenshots of a dashboard on a phone and on a desktop, once its tiles have loaded for that width."""
+    if not os.environ.get("TRIPLEWIRE_SCREENSHOTS"):
+        return
+    desktop = page.viewport_size
+    for size, suffix in (({"width": 375, "height": 1300}, "-phone"), ({"width": 1280, "height": 1000}, "")):
+        page.set_viewport_size(size)
+        page.evaluate("() => new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done)))")
+        expect(page.locator(".tile[data-state=running]")).to_have_count(0)
+        save_screenshots(page, name + suffix)
+    page.set_viewport_size(desktop)
 
 
 def build_storing_update(dashboard_id, dashboard):

@@ -8,8 +8,7 @@ from urllib.parse import quote
 
 import pytest
 from browser.actions import post_update
-from browser.audit import audit_on_desktop_and_phone
-from browser.dashboards import build_storing_update, save_csv, tile
+from browser.dashboards import build_storing_update, save_both_widths, save_csv, tile
 from playwright.sync_api import expect
 from support.pages import open_page
 from support.running import RunningBroker
@@ -39,6 +38,7 @@ TILES = {
     "Means": {"history": HILL},
     "Queried readings": {"sparql": QUERY.format("h:value ?value"), "view": "chart"},
     "Queried days": {"sparql": QUERY.format("h:every '1d' ; h:mean ?value"), "view": "chart"},
+    "Rate": {"history": DAILY_SUMS | {"aggregate": "rate"}, "options": {"unit": "mm"}},
     "Totals": {"history": WEEKS | {"every": "range"}},
     **{name: {"history": WEEKS | {"combine": name}} for name in ("sum", "mean", "max")},
 }
@@ -79,12 +79,12 @@ def point_at_day(page, title, day):
     return tile(page, title).locator(".chart-readout")
 
 
-def test_chart_says_how_many_readings_its_intervals_have(page, axe):
+def test_chart_says_how_many_readings_its_intervals_have(page):
     expect(tile(page, "Bars").locator(".history-caption")).to_contain_text("8 to 48 readings")
     expect(tile(page, "Totals").locator(".history-caption")).to_contain_text("920 to 1,008 readings")
     expect(point_at_day(page, "Means", 5)).to_contain_text(re.compile(r"\(\d+ readings\)"))
     expect(point_at_day(page, "Bars", 2)).to_contain_text("(8 readings)")
-    audit_on_desktop_and_phone(page, axe, "outages")
+    save_both_widths(page, "outages")
 
 
 def test_file_counts_the_readings_and_calls_no_interval_complete(page):
@@ -106,6 +106,10 @@ def test_line_has_a_gap_for_each_outage_that_its_intervals_can_show(page, title,
 
 def test_value_that_holds_through_a_day_without_readings_is_marked(page):
     assert [(line[0][:10], line[-2]) for line in save_csv(page, "Held")[1:] if line[-1]] == [("2020-05-13", "0")]
+
+
+def test_rate_has_the_unit_of_its_tile_per_hour(page):
+    expect(tile(page, "Rate").locator(".chart-plot")).to_have_accessible_name(re.compile(" mm/h, "))
 
 
 @pytest.mark.parametrize(

@@ -133,3 +133,17 @@ def test_tile_counts_an_amount_for_the_day_that_it_ends(shared_page, broker):
         save_dialog(page)
     expect_chart(page, "Rain", "2 points")
     assert [row[-4] for row in save_csv(page, "Rain")[1:]] == ["20", "2"]
+
+
+def test_own_limit_of_a_series_marks_neither_its_count_nor_its_rate(shared_page, broker):
+    key_query = "SELECT ?sensor (ex:level AS ?property) (5 AS ?warnAbove) { ?sensor ex:limit ?limit }"
+    levels = {"name": "readings", "keyQuery": key_query, "every": "range"}
+    aggregates = ("max", "count", "rate")
+    show(
+        shared_page,
+        broker,
+        *({"title": name, "history": levels | {"aggregate": name}, "view": "number"} for name in aggregates),
+    )
+    expect(tile(shared_page, "max").locator(".beyond-limit")).to_have_count(2)
+    for name, value in (("count", "21"), ("rate", "10")):
+        expect(tile(shared_page, name).locator(".quantity:not(.beyond-limit) .value")).to_have_text([value] * 2)

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import re
 from datetime import UTC, datetime, timedelta
 
 import pytest
 from browser.actions import click_button, post_update
-from browser.audit import save_screenshots
-from browser.dashboards import build_storing_update, choose_action, save_csv, tile
+from browser.dashboards import build_storing_update, choose_action, save_both_widths, save_csv, tile
 from playwright.sync_api import expect
 from support.pages import open_page
 from support.running import RunningBroker
@@ -81,18 +79,6 @@ def note(page, title):
     return tile(page, title).locator(":is(.drawing-note, .table-note):visible")
 
 
-def save_both_widths(page, name):
-    if not os.environ.get("TRIPLEWIRE_SCREENSHOTS"):
-        return
-    desktop = page.viewport_size
-    for size, suffix in (({"width": 375, "height": 1300}, "-phone"), ({"width": 1280, "height": 1000}, "")):
-        page.set_viewport_size(size)
-        page.evaluate("() => new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done)))")
-        expect(page.locator(".tile:not([data-state=live])")).to_have_count(0)
-        save_screenshots(page, name + suffix)
-    page.set_viewport_size(desktop)
-
-
 @pytest.mark.parametrize(
     ("options", "value", "context", "expected"),
     [
@@ -103,6 +89,11 @@ def save_both_widths(page, name):
         ({"warnAbove": "26"}, ("°F", []), {"allUnits": ["", "°F"]}, ["°F", [26], 0]),
         ({"warnAbove": "26"}, ("°F", []), {"allUnits": ["°C", "°F"]}, ["°F", [], 1]),
         (CELSIUS, ("", ["1,5"]), {}, ["°C", [26], 1]),
+        (CELSIUS, (None, ["30"]), {}, ["", [], 1]),
+        (CELSIUS, ("", ["30"]), {"isRate": True}, ["°C/h", [], 1]),
+        ({"unit": "°C/h", "warnAbove": "2"}, ("", []), {"isRate": True}, ["°C/h", [2], 0]),
+        ({"unit": "kWh"}, ("", []), {"isRate": True}, ["kW", [], 0]),
+        ({"unit": "kW"}, ("", []), {"isRate": True}, ["kW", [], 0]),
         ({}, ("", ["5", "7"]), {}, ["", [7, 5], 0]),
         ({}, ("", ["5", "7"]), {"keyColumns": ["sensor"]}, ["", [], 1]),
         ({}, ("", ["5", "5.0"]), {"keyColumns": ["sensor"]}, ["", [5], 0]),

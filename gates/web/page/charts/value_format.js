@@ -7,6 +7,7 @@ import { findExtent } from "./values.js";
 
 export const MIXED_QUANTITIES_NOTE = "Different quantities share this axis, and their units may differ.";
 const DECIMAL_TEXT = /^\s*[+-]?\d+(\.\d+)?\s*$/;
+const RATE_UNIT = /(\/ ?(h|hr|hour)|per hour|^[kMG]?W)$/;
 const MAX_QUOTED_CHARACTERS = 30;
 const MAX_PROBLEMS = 3;
 const USUAL_MAX_DECIMALS = 3;
@@ -25,15 +26,20 @@ export const isLimitVariable = name => /^warn(Above|Below)\d*$/.test(name);
  * Decide the unit and the limits of a value.
  *
  * The unit that the data states wins over the option `unit`. The limits in the data win over the options `warnAbove`
- * and `warnBelow`, which are in the tile's unit, and so do not apply to a value in another.
+ * and `warnBelow`, which are in the tile's unit, and so do not apply to a value in another. The limits in the data are
+ * those of readings, and so apply neither to a count nor to a rate of change.
  *
  * @param options The options of the view.
  * @param statedUnit The unit that the data states for the value, or "". It is null for a count, which has no unit.
  * @param context `rows` are those that describe the value, and may have limits. If the value combines several keys,
  *   `keyColumns` tell their rows apart. `allUnits` are the stated units of all values that the options are for.
+ *   `isRate` says that the value is an hourly rate of change.
  */
-export function decideFormat(options, statedUnit = "", { rows = [], keyColumns = [], allUnits = [] } = {}) {
-  const unit = statedUnit === null ? "" : statedUnit || options.unit || "";
+export function decideFormat(options, statedUnit = "", context = {}) {
+  const { keyColumns = [], allUnits = [], isRate = false } = context;
+  const isCount = statedUnit === null;
+  const unit = isCount ? "" : statedUnit || convertTileUnit(options.unit, isRate);
+  const rows = isCount || isRate ? [] : (context.rows ?? []);
   const problems = [];
   const readOptionLimits = side => {
     // A dashboard warns of a limit such as "20 °C", and reads the number at its start.
@@ -57,6 +63,15 @@ export function decideFormat(options, statedUnit = "", { rows = [], keyColumns =
   });
   const decimals = /^\d$/.test(options.decimals) ? Number(options.decimals) : null;
   return new ValueFormat(limitText(unit), decimals, limits, problems);
+}
+
+/** Return the unit of the hourly change of values in a unit. */
+export const toRateUnit = unit => `${unit}/h`.replace(/Wh\/h$/, "W");
+
+/** Return the unit that a tile's option gives a value. For a rate, the option can already be that of the rate. */
+export function convertTileUnit(unit, isRate) {
+  if (!unit) return "";
+  return isRate && !RATE_UNIT.test(unit) ? toRateUnit(unit) : unit;
 }
 
 /** Return the note on the limits that some results of `decideFormat` could not use, or "". */

@@ -57,7 +57,7 @@ export class HistoryDrawing extends DrawingView {
         return rowKey(limitRow, variables) === rowKey(terms, variables);
       });
       const unit = COUNTING_AGGREGATES.includes(aggregate) ? null : listUnits(row).join(" or ");
-      const format = decideFormat(this.options, unit, { rows, keyColumns: key, allUnits });
+      const format = decideFormat(this.options, unit, { rows, keyColumns: key, allUnits, isRate: units.isRate });
       // The name is empty if all keys are combined into one series.
       const { name, iri } = names[seriesIndex];
       return { ...series, format, iri, name: name || (labelColumns.length ? "(none)" : "") };

@@ -8,6 +8,7 @@
 
 import { selectRows } from "../api/broker.js";
 import { fetchHistoryRows } from "../api/histories.js";
+import { convertTileUnit, toRateUnit } from "../charts/value_format.js";
 import { inAnyGraph } from "../data/dataset_statistics.js";
 import { OBSERVATION_UNIT_PATHS } from "../data/series_discovery.js";
 import { findBase, findQuantityIndex } from "../devices/reading_vocabulary.js";
@@ -28,8 +29,8 @@ const MAX_SENSORS_PER_QUERY = 500;
 /** The units of the series of an Excerpt or an Aggregation. A series is one key, or a group of keys. */
 class KeyUnits {
   /** @param keys For each key, its `row`, its `quantity` and its `units`. */
-  constructor(labelColumns, keys) {
-    this.labelColumns = labelColumns;
+  constructor(labelColumns, keys, isRate) {
+    Object.assign(this, { labelColumns, isRate });
     this.keysBySeries = Map.groupBy(keys, ({ row }) => rowKey(row, labelColumns));
     this.hasSeveralQuantities = new Set(keys.map(({ quantity }) => quantity)).size > 1;
   }
@@ -40,7 +41,8 @@ class KeyUnits {
     if (keys.every(({ units }) => units.length === 0)) return [];
     // A tile has one unit, which says nothing about a further quantity.
     const stated = new Set(keys.filter(({ units }) => units.length > 0).map(({ quantity }) => quantity));
-    const assumeUnit = ({ quantity }) => (stated.has(quantity) && tileUnit) || UNKNOWN_UNIT;
+    const assumeUnit = ({ quantity }) =>
+      (stated.has(quantity) && convertTileUnit(tileUnit, this.isRate)) || UNKNOWN_UNIT;
     const units = keys.flatMap(key => (key.units.length > 0 ? key.units : [assumeUnit(key)]));
     return [...new Set(units)].sort().sort((a, b) => (a === UNKNOWN_UNIT) - (b === UNKNOWN_UNIT));
   }
@@ -90,9 +92,9 @@ export async function fetchKeyUnits({ history, labelColumns, aggregate }, keyRow
     if (history.units?.[quantity]) return [history.units[quantity]];
     return hasReading ? [] : unitsByQuantity.get(quantity);
   };
-  const convert = unit => (aggregate === "rate" ? `${unit}/h`.replace(/Wh\/h$/, "W") : unit);
-  for (const key of statedKeys) key.units = findUnits(key).map(convert);
-  return new KeyUnits(labelColumns, statedKeys);
+  const isRate = aggregate === "rate";
+  for (const key of statedKeys) key.units = isRate ? findUnits(key).map(toRateUnit) : findUnits(key);
+  return new KeyUnits(labelColumns, statedKeys, isRate);
 }
 
 /** Fetch rows of { sensor, property, unit, isOwn } for the sensors of some keys. A reading can lack the unit. */
