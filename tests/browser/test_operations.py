@@ -146,6 +146,20 @@ def test_input_with_a_reading_from_the_future_shows_a_warning(tmp_path, browser)
         site.running.stop()
 
 
+def test_input_with_set_aside_messages_shows_their_cause_after_good_messages(tmp_path, browser, axe):
+    section = {"receive": True, "sensor": "id", "time": "time", "values": ["level"]}
+    site = ReloadableBroker(tmp_path / "broker.toml", inputs={"posts": section})
+    try:
+        for time in ["teatime"] * 12 + [f"2020-05-04T10:{minute:02}:00Z" for minute in range(40)]:
+            httpx.post(f"{site.http}/inputs/posts", json={"id": "tank", "time": time, "level": 1})
+        assert "teatime" not in httpx.get(f"{site.http}/health").json()["inputs"]["of"]["posts"]["trouble"]
+        with open_page(browser, site.http, "operations", expected=EXPECTED_CONSOLE_ERRORS) as page:
+            expect(page.get_by_role("row", name="posts Input Failing")).to_contain_text("teatime")
+            audit_on_desktop_and_phone(page, axe, "operations-cause")
+    finally:
+        site.running.stop()
+
+
 def test_example_settings_are_valid(page, tmp_path):
     open_panel(page, "Overview")
     click_button(page, "Show an example")

@@ -112,7 +112,12 @@ function describeOutcomes(counts) {
   return parts.join(", ") || "–";
 }
 
-const describeLastProblem = row => [row.trouble || row.lastFailure, row.warning].filter(Boolean).join("; ");
+/** Describe an entry's problems. Its `trouble` names the cause of a failure only while that failure is recent. */
+function describeLastProblem({ trouble, lastFailure, warning }) {
+  const lacksCause = lastFailure && !trouble?.includes(lastFailure);
+  const cause = lacksCause && (trouble ? `the last failure: ${lastFailure}` : lastFailure);
+  return [trouble, cause, warning].filter(Boolean).join("; ");
+}
 
 function renderName({ name, type }) {
   if (type !== "Trigger") return el("span", { title: name }, name); // a long name is cut
