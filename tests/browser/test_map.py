@@ -361,3 +361,12 @@ def test_map_of_a_resource_with_many_related_values_fits_the_window(browser, emp
     with open_page(browser, empty_broker.http, "data?thing=urn:district") as page:
         expect(page.locator(".linked-sensors li").nth(20)).to_be_visible()
         expect(page.locator(".resource-place")).to_be_in_viewport(ratio=1)
+
+
+def test_legend_reaches_a_value_that_its_own_limit_allows(browser, broker):
+    rows = "('hall' 0 0 18 UNDEF) ('attic' 10 0 33 UNDEF) ('sauna' 20 5 80 95)"
+    sparql = f"SELECT * {{ VALUES (?room ?x ?y ?value ?warnAbove) {{ {rows} }} }}"
+    with open_page(browser, broker.http, store_map(broker, sparql, warnAbove="30")) as page:
+        expect(page.locator(".map-legend .entry").first.locator("span")).to_have_text(["value", "18", "", "80"])
+        expect(page.locator(".marker > .high")).to_have_text([re.compile("33")])
+        save_screenshots(page, "map-own-limit")

@@ -46,15 +46,16 @@ export class Marks {
     this.exceededLimits = places.map(({ limit }) => limit).filter(Boolean);
     const values = this.coloredPlaces.map(({ value }) => value);
     this.extent = findExtent(values);
-    // The scale of colors ends at the limits, because values beyond them have the color of their limit.
-    const clamp = value => this.format.findExceededLimit(value)?.value ?? value;
-    this.fullScale = this.extent.map(clamp);
+    // The scale of colors ends at the limits, because a value beyond its limit has the color of that limit.
+    const clamp = (value, [low, high]) => Math.max(low, Math.min(high, value));
+    const findScaledValue = ({ value, limit }) => clamp(limit?.value ?? value, this.extent);
+    this.fullScale = findExtent(this.coloredPlaces.map(findScaledValue));
     const usualScale = findUsualRange(values).map((end, side) =>
-      this.format.findExceededLimit(this.extent[side]) ? this.fullScale[side] : clamp(end),
+      this.fullScale[side] === this.extent[side] ? clamp(end, this.fullScale) : this.fullScale[side],
     );
     const [min, max] = (this.scale = usualScale[0] < usualScale[1] ? usualScale : this.fullScale);
     for (const place of this.coloredPlaces)
-      place.level = max > min ? (clamp(place.value) / 2 - min / 2) / (max / 2 - min / 2) : 0.5;
+      place.level = max > min ? (findScaledValue(place) / 2 - min / 2) / (max / 2 - min / 2) : 0.5;
   }
 
   /** Return { name, iri } for each place. */
