@@ -7,6 +7,9 @@ Its `objects` give a rule for each key of a dashboard, a tile and so on, in the 
   `list` with `max`. A `list` or an `object` names its kind of object in `of`.
 - `required`, `default`, and `nullable` if null stands for no value.
 
+Its `views` are the values of a tile's `view`. Each has the default `size`, the `options` that it uses, and the `keys`
+of a tile that only some views allow. The default view is the first, or for a history the first that allows one.
+
 An option is always stored as a text, because older web interfaces read nothing else. A number is converted to text.
 
 An *error* makes a dashboard unusable. A *warning* is a mistake that older web interfaces accepted: an unknown key, or
@@ -33,6 +36,8 @@ _Rule = Mapping[str, Any]
 
 SCHEMA: dict[str, Any] = json.loads(files(__package__).joinpath("schema.json").read_bytes())
 _OBJECTS: dict[str, dict[str, _Rule]] = SCHEMA["objects"]
+_VIEWS: dict[str, dict[str, Any]] = SCHEMA["views"]
+SCHEMA["objects"]["tile"]["view"]["values"] = list(_VIEWS)
 _MISSING: Any = object()
 _MAX_QUOTED_LENGTH = 60
 _MAX_TYPOS = 2
@@ -134,15 +139,16 @@ class _ObjectReader:
     def read_tile(self, item: dict[str, Any], index: int) -> dict[str, Any]:
         """Return a tile with its defaults, and check the rules that concern several keys."""
         has_history = item.get("history") is not None
-        size = SCHEMA["sizes"]["number" if item.get("view") == "number" else "other"]
-        defaults = {"title": f"Tile {index + 1}", "view": "chart" if has_history else "table", **size}
+        views = _list_views("history") if has_history else list(_VIEWS)
+        size = _VIEWS[item["view"] if item.get("view") in views else views[0]]["size"]
+        defaults = {"title": f"Tile {index + 1}", "view": views[0], **size}
         tile = self.read_object("tile", item, defaults=defaults)
         if not has_history and "sparql" not in item:
             self._fail('"sparql" or "history" is missing')
-        if has_history and ("sparql" in item or tile.get("view") not in {"chart", "number"}):
-            self._fail('a tile with "history" is a chart or a number, and has no "sparql"')
-        if "action" in tile and tile.get("view") != "table":
-            self._fail('only a table can have an "action"')
+        if has_history and ("sparql" in item or tile.get("view") not in views):
+            self._fail(f'a tile with "history" is a {" or a ".join(views)}, and has no "sparql"')
+        if "action" in tile and tile.get("view") not in _list_views("action"):
+            self._fail(f'only a {" or a ".join(_list_views("action"))} can have an "action"')
         if "action" in tile and ("update" in item["action"]) == ("run" in item["action"]):
             self._fail('an "action" needs either "update" or "run"')
         lower, upper = (_read_limit(tile.get("options", {}).get(name, "")) for name in ("warnBelow", "warnAbove"))
@@ -161,6 +167,11 @@ def describe_item(kind: str, index: int, item: object) -> str:
     """Name a tile or a variable for a message."""
     title = f" ({_quote(item['title'])})" if isinstance(item, dict) and _is_text(item.get("title")) else ""
     return f"{kind} {index + 1}{title}"
+
+
+def _list_views(key: str) -> list[str]:
+    """Return the views whose tiles can have a key."""
+    return [name for name, view in _VIEWS.items() if key in view["keys"]]
 
 
 def _is_text(value: Any) -> bool:

@@ -13,6 +13,7 @@ from browser.dashboards import build_storing_update, choose_action, save_dialog,
 from playwright.sync_api import expect
 
 from triplewire.clients import cli
+from triplewire.clients.dashboards.check import SCHEMA
 
 pytestmark = pytest.mark.slow
 HEAT = {"title": "Heat", "sparql": "SELECT ?value { <urn:hall> <urn:heat> ?value }", "view": "number"}
@@ -148,3 +149,18 @@ def test_approval_survives_a_deployment_only_if_the_button_is_unchanged(page, br
     expect(page.get_by_role("dialog")).to_contain_text("second")
     click_button(page, "Cancel")
     assert select_values(broker, "SELECT ?mark { ?s <urn:mark> ?mark }") == [["first"], ["first"]]
+
+
+def test_editor_offers_each_view_the_fields_that_the_schema_gives_it(page, broker):
+    post_update(broker, build_storing_update("views", {"title": "Views", "tiles": [HEAT]}))
+    page.goto(f"{broker.http}/#dashboards?stored=views")
+    choose_action(page, "Actions for Heat", "Edit")
+    dialog = page.get_by_role("dialog")
+    read_names = "inputs => inputs.map(input => input.name)"
+    all_names = set(dialog.locator("[name]").evaluate_all(read_names))
+    for name, view in SCHEMA["views"].items():
+        assert set(view["options"]) <= set(SCHEMA["objects"]["options"])
+        dialog.get_by_label("Show as").select_option(name)
+        assert set(dialog.locator("[name]:visible").evaluate_all(read_names)) == all_names & set(view["options"])
+        expect(dialog.get_by_text("Button in each row")).to_be_visible(visible="action" in view["keys"])
+    click_button(dialog, "Cancel")

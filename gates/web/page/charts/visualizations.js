@@ -8,6 +8,8 @@
 // `show` always gets all current rows, and the drawing depends on nothing that was shown before. So a drawing cannot
 // keep deleted data. `element` fills its parent. `options` holds the user's choices as strings, for links and tiles;
 // they may come from a file, so unknown values are ignored. With `isCompact`, as in a tile, there are no such controls.
+//
+// What a tile with a view can have is stated under `views` in clients/dashboards/schema.json.
 
 import { MapView } from "../map/map_view.js";
 import { ChartView } from "./chart_view.js";

@@ -1,5 +1,5 @@
 // The check of a dashboard against the description of its format. The broker serves that description,
-// clients/dashboards/schema.json, as schema.js. Add a new key or option there, and to docs/reference/dashboard-file.md.
+// clients/dashboards/schema.json, as schema.js. Add a new view, key or option there, and to docs/reference/dashboard-file.md.
 //
 // clients/dashboards/check.py explains the description and the two kinds of problem. It does the same check for the
 // command line, and a test compares the two.
@@ -10,6 +10,8 @@ import SCHEMA from "./schema.js";
 const NUMBER = /^ *[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?/;
 const MAX_QUOTED_LENGTH = 60;
 const MAX_TYPOS = 2;
+const VIEW_NAMES = Object.keys(SCHEMA.views);
+SCHEMA.objects.tile.view.values = VIEW_NAMES;
 
 const isObject = value => typeof value === "object" && value !== null && !Array.isArray(value);
 const isText = value => typeof value === "string" && value.trim() !== "";
@@ -52,7 +54,10 @@ export function findOptionRequirement(name, text) {
 }
 
 /** Return the { width, height } that a new tile with a view gets. */
-export const defaultSize = view => ({ ...(view === "number" ? SCHEMA.sizes.number : SCHEMA.sizes.other) });
+export const defaultSize = view => ({ ...SCHEMA.views[view].size });
+
+/** Return the views whose tiles can have a key. */
+const listViews = key => VIEW_NAMES.filter(name => SCHEMA.views[name].keys.includes(key));
 
 /**
  * Check a parsed document. Return { dashboard, errors, warnings }, where the dashboard has its defaults filled in, and
@@ -149,12 +154,15 @@ class Check {
 
   readTile(item, index) {
     const hasHistory = (item.history ?? null) !== null;
-    const defaults = { title: `Tile ${index + 1}`, view: hasHistory ? "chart" : "table", ...defaultSize(item.view) };
+    const views = hasHistory ? listViews("history") : VIEW_NAMES;
+    const size = defaultSize(views.includes(item.view) ? item.view : views[0]);
+    const defaults = { title: `Tile ${index + 1}`, view: views[0], ...size };
     const tile = this.readObject("tile", item, "", defaults);
     if (!hasHistory && item.sparql === undefined) this.fail('"sparql" or "history" is missing');
-    if (hasHistory && (item.sparql !== undefined || !["chart", "number"].includes(tile.view)))
-      this.fail('a tile with "history" is a chart or a number, and has no "sparql"');
-    if (tile.action && tile.view !== "table") this.fail('only a table can have an "action"');
+    if (hasHistory && (item.sparql !== undefined || !views.includes(tile.view)))
+      this.fail(`a tile with "history" is a ${views.join(" or a ")}, and has no "sparql"`);
+    if (tile.action && !listViews("action").includes(tile.view))
+      this.fail(`only a ${listViews("action").join(" or a ")} can have an "action"`);
     if (tile.action && (item.action.update === undefined) === (item.action.run === undefined))
       this.fail('an "action" needs either "update" or "run"');
     const [lower, upper] = [tile.options?.warnBelow, tile.options?.warnAbove].map(text => readLimit(text ?? ""));

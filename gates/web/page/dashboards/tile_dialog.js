@@ -15,11 +15,11 @@ import { HistoryFields } from "./history_fields.js";
 import { readOptions } from "./option_inputs.js";
 import { RANGE_VARIABLE } from "./period_binding.js";
 import { QueryPreview } from "./query_preview.js";
+import SCHEMA from "./schema.js";
 import { getShownSelection } from "./selection_bar.js";
 
 const QUERY_SOURCE = "";
 const WARNINGS_HINT = "Saving removes the invalid settings that have no field below.";
-const VIEWS_WITH_VALUES = ["table", "chart", "number", "map"];
 
 /** Create the sentence that names the variables which the dashboard binds in a query. */
 function describeVariables({ terms }) {
@@ -60,26 +60,17 @@ export async function editTile(heading, definition, onSave, hint = "") {
     field("Warn below", createInput("warnBelow", limit)),
     field("Warn above", createInput("warnAbove", limit)),
   );
-  const hiddenColumnsField = field("Hidden columns", createInput("hiddenColumns", { placeholder: "None" }));
-  const titlesField = field(
-    "Column headings",
-    createInput("columnTitles", { placeholder: "since: Empty since; n: Bikes" }),
-  );
-  const coordinatesField = field(
-    "Coordinates",
-    dropdown([["", "Automatic"], ...COORDINATE_CHOICES], definition.options.coordinates, { name: "coordinates" }),
-  );
-  const markersField = field("Markers", dropdown(MARKER_CHOICES, definition.options.markers, { name: "markers" }));
+  const createChoice = (name, choices) => dropdown(choices, definition.options[name], { name });
   const columnFields = el(
     "div",
     {},
     fieldRow(
       field("Value column", createInput("value", { placeholder: "Automatic" })),
-      hiddenColumnsField,
-      coordinatesField,
-      markersField,
+      field("Hidden columns", createInput("hiddenColumns", { placeholder: "None" })),
+      field("Coordinates", createChoice("coordinates", [["", "Automatic"], ...COORDINATE_CHOICES])),
+      field("Markers", createChoice("markers", MARKER_CHOICES)),
     ),
-    titlesField,
+    field("Column headings", createInput("columnTitles", { placeholder: "since: Empty since; n: Bikes" })),
   );
   const editors = [];
   const addEditor = (label, text = "", onEdit = undefined) => {
@@ -143,10 +134,14 @@ export async function editTile(heading, definition, onSave, hint = "") {
     viewField.hidden = queryFields.hidden = isHistory;
     historyRow.hidden = historyFields.keysElement.hidden = keyQueryFields.hidden = !isHistory;
     aggregateFields.drawingField.hidden = !isHistory;
-    valueFields.hidden = !isHistory && !VIEWS_WITH_VALUES.includes(view.value);
-    columnFields.hidden = isHistory || valueFields.hidden;
-    coordinatesField.hidden = markersField.hidden = view.value !== "map";
-    actionFields.hidden = hiddenColumnsField.hidden = titlesField.hidden = isHistory || view.value !== "table";
+    const { keys, options } = SCHEMA.views[isHistory ? aggregateFields.read().view : view.value];
+    for (const fields of [valueFields, columnFields]) {
+      const inputs = [...fields.querySelectorAll("[name]")];
+      for (const input of inputs) input.parentElement.hidden = !options.includes(input.name);
+      fields.hidden = inputs.every(input => input.parentElement.hidden);
+    }
+    columnFields.hidden ||= isHistory;
+    actionFields.hidden = !keys.includes("action");
   };
   const source = createSourceChoice(definition.history?.name, history => {
     isHistory = history !== null;
