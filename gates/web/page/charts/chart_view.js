@@ -1,14 +1,13 @@
 // The chart view of query results: a bar chart or a time chart for each panel that chart_model.js plans.
 
 import { el, pluralize } from "../ui/dom.js";
+import { compareNames } from "../ui/format.js";
 import { BarChart } from "./bar_chart.js";
 import { CHART_TYPES, mixesQuantities, planChart } from "./chart_model.js";
 import { DrawingView, describeLimit, variableChoices } from "./drawing_view.js";
 import { nameRows, nameUnboundRow } from "./row_names.js";
 import { TimeChart } from "./time_chart.js";
 import { MIXED_QUANTITIES_NOTE } from "./value_format.js";
-
-const NAME_ORDER = new Intl.Collator("en", { numeric: true });
 
 export class ChartView extends DrawingView {
   constructor(label, settings) {
@@ -43,7 +42,7 @@ export class ChartView extends DrawingView {
         name: namesByRow.get(item.row).name || nameUnboundRow(item.row, nameColumns) || variable,
       }));
       this.charts[panelIndex].show(
-        hasBars ? namedItems : namedItems.sort((a, b) => NAME_ORDER.compare(a.name, b.name)),
+        hasBars ? namedItems : namedItems.sort((a, b) => compareNames(a.name, b.name)),
         type === "column" ? { barWidth: period } : {},
       );
     });

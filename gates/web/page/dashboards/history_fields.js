@@ -13,13 +13,12 @@ import { serializeTerm } from "../rdf/terms.js";
 import { findVariables } from "../rdf/tokenizer.js";
 import { dropdown, field } from "../ui/controls.js";
 import { el, setText, statusLine } from "../ui/dom.js";
-import { formatNumber } from "../ui/format.js";
+import { compareNames, formatNumber } from "../ui/format.js";
 import { isNameable } from "./bindings.js";
 
 const MAX_LISTED_KEYS = 2000;
 const MAX_KEYS_WITHOUT_SEARCH = 10;
 const MAX_NAME_CHARACTERS = 60;
-const NAME_ORDER = new Intl.Collator("en", { numeric: true });
 
 /** Fields for the member `history` of a tile. `quantityField`, `rangeField` and `keysElement` are placed separately. */
 export class HistoryFields {
@@ -72,7 +71,7 @@ export class HistoryFields {
     const rank = ([, [term, ...others]]) => (isDiagnostic(term.value) ? -1 : others.length);
     const [[commonText]] = groups.toSorted((a, b) => rank(b) - rank(a));
     const options = groups
-      .sort(([a], [b]) => NAME_ORDER.compare(a, b))
+      .sort(([a], [b]) => compareNames(a, b))
       .map(([text, [term]]) => nameKey(el("option", { value: text }), text, term));
     this.quantity.replaceChildren(...options, el("option", { value: "" }));
     this.quantityChoice = choice;
@@ -182,7 +181,7 @@ class KeyChoice {
     Object.assign(this, { variable, followsDashboard, isQueried: false });
     const nameableTerms = terms.filter(({ type }) => type !== "bnode");
     const termsByText = new Map(nameableTerms.map(term => [serializeTerm(term), term]));
-    const otherTexts = [...termsByText.keys()].sort(NAME_ORDER.compare);
+    const otherTexts = [...termsByText.keys()].sort(compareNames);
     this.list = el(
       "div",
       { class: "key-list", on: { change: () => this.showCount() } },

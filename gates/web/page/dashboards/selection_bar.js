@@ -11,14 +11,13 @@ import { QueryResults } from "../results/query_results.js";
 import { throttle } from "../ui/batching.js";
 import { dropdown, field } from "../ui/controls.js";
 import { button, el, setText } from "../ui/dom.js";
-import { formatNumber, limitText } from "../ui/format.js";
+import { compareNames, formatNumber, limitText } from "../ui/format.js";
 import { bindQuery, isNameable, parseTerm, usesRange } from "./bindings.js";
 import { choosePeriod } from "./period_dialog.js";
 import { Retrier } from "./retrier.js";
 
 const VARIABLE_PREFIX = "var.";
 const MAX_CHOICES = 1000;
-const NAME_ORDER = new Intl.Collator("en", { numeric: true });
 
 let shownBar = null; // the page shows one dashboard at a time
 
@@ -205,7 +204,7 @@ class VariableChoice {
     };
     const names = new Map((rows ?? []).slice(0, MAX_CHOICES).map(describe));
     if (selectedTerm && !names.has(selectedText)) names.set(...describe({ term: selectedTerm }));
-    const options = this.results.isOrdered ? [...names] : [...names].sort(compareNames);
+    const options = this.results.isOrdered ? [...names] : [...names].sort(([, a], [, b]) => compareNames(a, b));
     const problem = this.bindingError || this.results.error;
     if (variable.all) options.unshift(["", "All"]);
     else if (options.length === 0) options.push(["", rows || problem ? "No choices" : "Loading…"]);
@@ -214,8 +213,6 @@ class VariableChoice {
     setText(this.problem, problem || (isCut ? `Only the first ${formatNumber(MAX_CHOICES)} are listed.` : ""));
   }
 }
-
-const compareNames = ([, a], [, b]) => NAME_ORDER.compare(a, b);
 
 /** Replace the options of a <select> only if they differ, because that would close its list. */
 function setOptions(select, options, selectedValue) {

@@ -7,7 +7,7 @@ import { TimeChart } from "../charts/time_chart.js";
 import { MIXED_QUANTITIES_NOTE, decideFormat, describeProblems, isLimitVariable } from "../charts/value_format.js";
 import { rowKey } from "../rdf/terms.js";
 import { el, pluralize } from "../ui/dom.js";
-import { formatAge, formatDateTime, formatNumber } from "../ui/format.js";
+import { compareNames, formatAge, formatDateTime, formatNumber } from "../ui/format.js";
 import { labeledButton } from "../ui/icons.js";
 import { COUNTING_AGGREGATES } from "./aggregates.js";
 import { nameReading } from "./coverage.js";
@@ -40,14 +40,14 @@ export class HistoryDrawing extends DrawingView {
     this.redraw();
   }
 
-  /** Return some series of an Excerpt or an Aggregation, each with its `name`, `iri` and `format`. */
+  /** Return some series of an Excerpt or an Aggregation by name, each with its `name`, `iri` and `format`. */
   describeSeries(allSeries, { history, units, aggregate, selection, labelColumns }) {
     const { key, key_columns: columns } = history;
     const seriesRows = allSeries.map(({ row }) => row);
     const listUnits = row => units.listUnits(row, this.options.unit);
     const allUnits = [...new Set(seriesRows.flatMap(listUnits))];
     const names = nameRows(seriesRows, { keys: labelColumns }, this.textOf);
-    return allSeries.map((series, seriesIndex) => {
+    const namedSeries = allSeries.map((series, seriesIndex) => {
       const { row } = series;
       const terms = { ...row, ...Object.fromEntries(key.map((name, index) => [name, row[columns[index]]])) };
       // The row of a group has its labels in place of a key. A label can be unbound.
@@ -62,6 +62,7 @@ export class HistoryDrawing extends DrawingView {
       const { name, iri } = names[seriesIndex];
       return { ...series, format, iri, name: name || (labelColumns.length ? "(none)" : "") };
     });
+    return namedSeries.sort((a, b) => compareNames(a.name, b.name));
   }
 
   /** The periods that the broker lacks in the chosen one. */

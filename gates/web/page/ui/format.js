@@ -12,6 +12,9 @@ const pad = number => String(number).padStart(2, "0");
 export const limitText = text =>
   text.length > MAX_TEXT_CHARACTERS ? `${text.slice(0, MAX_TEXT_CHARACTERS - 1).toWellFormed()}…` : text;
 
+/** Compare names for sorting, so that v2 comes before v10. */
+export const { compare: compareNames } = new Intl.Collator("en", { numeric: true });
+
 /** Round a number, or the text of a numeric literal, for reading: 4,139 or 21.35 or 0.00421. */
 export const formatNumber = number => (Math.abs(number) < 1 ? SMALL : WHOLE_OR_ROUNDED).format(number);
 
