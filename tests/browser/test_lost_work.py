@@ -272,6 +272,25 @@ def test_drag_saves_only_the_dimension_that_it_has_changed(dashboard, broker):
     assert read_tiles(broker, "width", "height") == [(4, 4), (6, 5)]
 
 
+def test_drag_does_not_replace_the_width_that_another_editor_has_set_meanwhile(dashboard, broker):
+    start_widening(dashboard)
+    store_tile(broker, width=9)
+    expect(tile(dashboard, "a")).to_have_css("--width", "9")
+    dashboard.mouse.up()
+    expect(dashboard.locator("#toast")).to_contain_text("Someone else")
+    assert read_tiles(broker, "width") == [(9,)]
+
+
+def test_drag_while_the_broker_is_unreachable_says_that_nothing_was_saved(dashboard, broker):
+    start_widening(dashboard)
+    dashboard.route("**/query*", lambda route: route.abort())
+    dashboard.mouse.up()
+    expect(dashboard.locator("#toast")).to_contain_text("Not saved")
+    dashboard.unroute_all(behavior="wait")
+    expect(tile(dashboard, "a")).to_have_css("--width", "4")
+    assert read_tiles(broker, "width") == [(4,)]
+
+
 def test_drag_of_a_tile_that_another_editor_has_replaced_is_reported(dashboard, broker):
     start_widening(dashboard)
     store_tile(broker, title="theirs")

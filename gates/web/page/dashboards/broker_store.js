@@ -64,7 +64,9 @@ export async function createStoredDashboard(dashboard) {
  */
 export async function changeStoredDashboard(id, change) {
   for (let attempt = 0; attempt < MAX_WRITE_ATTEMPTS; attempt += 1) {
-    const rows = await selectRows(buildQuery(id));
+    const rows = await selectRows(buildQuery(id)).catch(error => {
+      throw new Error(`Not saved: ${error.message}`, { cause: error });
+    });
     if (rows.length === 0) throw new DashboardDeletedError();
     const [subject, revision] = [toSubject(id), randomHex(16)];
     const update = `DELETE { ${inGraph(`${subject} ?property ?value`)} }

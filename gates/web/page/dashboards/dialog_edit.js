@@ -13,9 +13,12 @@ export class DialogEdit {
   #unconfirmed = null; // { version, repeat }
   #reportedValues = {}; // other editors' values that the user has been told of
 
-  /** @param base The version that the user edits, or null for a new tile. */
-  constructor(base) {
-    this.base = base;
+  /**
+   * @param base The version that the user edits, or null for a new tile.
+   * @param retryAdvice How the user insists on a change after a conflict.
+   */
+  constructor(base, retryAdvice = "Save again") {
+    Object.assign(this, { base, retryAdvice });
   }
 
   /** Save a version by calling `write`, unless an earlier attempt turns out to have saved it. */
@@ -45,7 +48,8 @@ export class DialogEdit {
     if (contested.length > 0) {
       const describe = name =>
         `the ${name}${["string", "number"].includes(typeof latest[name]) ? ` to ${latest[name]}` : ""}`;
-      throw new Error(`Someone else has changed ${contested.map(describe).join(" and ")}. Save again to replace that.`);
+      const changes = contested.map(describe).join(" and ");
+      throw new Error(`Someone else has changed ${changes}. ${this.retryAdvice} to replace that.`);
     }
     return Object.fromEntries(names.map(name => [name, (changedNames.includes(name) ? version : latest)[name]]));
   }

@@ -30,7 +30,7 @@ export function enableMoving(tile, onDrop) {
   });
 }
 
-/** Add a handle to a tile's corner. `onResize` gets the `width`, the `height` or both, if the user has changed them. */
+/** Add a handle to a tile's corner. `onResize` gets the tile's definition as the drag found it, and as it left it. */
 export function enableResizing(tile, grid, onResize) {
   const handle = el("div", { class: "resize-handle", title: "Drag to resize" });
   tile.element.append(handle);
@@ -50,7 +50,7 @@ export function enableResizing(tile, grid, onResize) {
       tile.setSize({ ...tile.definition, ...resized });
     },
     onEnd: isDropped => {
-      if (isDropped && Object.keys(resized).length > 0) onResize(resized);
+      if (isDropped && Object.keys(resized).length > 0) onResize(startSize, { ...startSize, ...resized });
       else tile.setSize(tile.definition);
       startSize = null;
       resized = {};

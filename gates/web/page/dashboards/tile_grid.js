@@ -4,6 +4,7 @@ import { queryParameters } from "../query/query_route.js";
 import { el } from "../ui/dom.js";
 import { navigate } from "../ui/router.js";
 import { showToast } from "../ui/toast.js";
+import { DialogEdit } from "./dialog_edit.js";
 import { CONFLICT_MESSAGE, contentKey, createTileSaver, findTile } from "./tile_changes.js";
 import { Tile } from "./tile.js";
 import { editTile } from "./tile_dialog.js";
@@ -59,9 +60,7 @@ export class TileGrid {
           this.tiles.findIndex(({ element }) => element === target),
         ),
       );
-      enableResizing(tile, this.element, resized =>
-        this.changeTile(tile, (definitions, index) => definitions.with(index, { ...definitions[index], ...resized })),
-      );
+      enableResizing(tile, this.element, (original, resized) => this.resize(tile, original, resized));
     }
     return tile;
   }
@@ -101,6 +100,15 @@ export class TileGrid {
     this.changeTile(tile, (definitions, index) =>
       definitions.toSpliced(index, 1).toSpliced(newIndex, 0, definitions[index]),
     );
+  }
+
+  /** Save the dimensions that the user has changed, unless another editor has changed them too. */
+  resize(tile, original, resized) {
+    const edit = new DialogEdit(original, "Drag again");
+    this.changeTile(tile, (definitions, index) => {
+      const latest = definitions[index];
+      return definitions.with(index, { ...latest, ...edit.merge(["width", "height"], resized, latest) });
+    });
   }
 
   async remove(tile) {
