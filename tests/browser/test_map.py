@@ -370,3 +370,14 @@ def test_legend_reaches_a_value_that_its_own_limit_allows(browser, broker):
         expect(page.locator(".map-legend .entry").first.locator("span")).to_have_text(["value", "18", "", "80"])
         expect(page.locator(".marker > .high")).to_have_text([re.compile("33")])
         save_screenshots(page, "map-own-limit")
+
+
+def test_text_of_markers_is_legible_on_a_phone(browser, broker):
+    load_stations(broker, 300, 17)
+    route = store_map(broker, STATIONS_QUERY, warnBelow="1")
+    with open_page(browser, broker.http, route, viewport={"width": 375, "height": 720}) as page:
+        expect(markers(page).locator(".total").first).to_be_visible()
+        read_sizes = "nodes => nodes.map(node => parseFloat(getComputedStyle(node).fontSize))"
+        assert min(page.locator(".mark, .mark *").evaluate_all(read_sizes)) >= 12
+        save_screenshots(page, "map-markers-phone")
+        assert not any(overlap(a, b) for a, b in combinations(read_boxes(markers(page)), 2))

@@ -14,7 +14,7 @@ import { paint, summarize } from "../marks.js";
 import { DotLayer } from "./dot_layer.js";
 
 // Sizes in pixels, as in map.css.
-const [MARKER_HEIGHT, CHARACTER_WIDTH, MARKER_PADDING, GAP] = [24, 7, 10, 3];
+const [MARKER_HEIGHT, CHARACTER_WIDTH, MARKER_PADDING, GAP] = [24, 8, 10, 3];
 const VIEW_MARGIN = 250; // places this far outside the view still count, so that groups stay the same while the map pans
 const MAX_SPARSE_PLACES = 500; // in view
 const MAX_CLOSE_MARKERS = 400; // more markers for more than MAX_SPARSE_PLACES keep twice the distance
