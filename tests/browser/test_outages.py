@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from datetime import UTC, datetime, timedelta
 from urllib.parse import quote
+from zoneinfo import ZoneInfo
 
 import pytest
 from browser.actions import post_update
@@ -20,6 +21,12 @@ SETTINGS = """
 query = "SELECT * { ?gauge <urn:mm> ?mm ; <urn:at> ?at }"
 key = "gauge"
 value = "mm"
+time = "at"
+
+[history.clock]
+query = "SELECT * { ?clock <urn:tick> ?tick ; <urn:at> ?at }"
+key = "clock"
+value = "tick"
 time = "at"
 """
 MONDAY = datetime(2020, 5, 4, tzinfo=UTC)
@@ -126,3 +133,25 @@ def test_rate_has_the_unit_of_its_tile_per_hour(page):
 def test_only_an_unusual_pause_is_a_gap(call, hours, settings, gap_count):
     readings = [{"time": 3_600_000 * hour} for hour in hours]
     assert len(call("charts/line_gaps", "it.findLineGaps(...arguments)", readings, settings)) == gap_count
+
+
+@pytest.mark.parametrize(
+    ("zone", "day", "hours"),
+    [
+        ("Europe/Berlin", "2021-10-31", [4, 3, 3, 3, 3, 3, 3, 3]),
+        ("Europe/Berlin", "2021-03-28", [2, 3, 3, 3, 3, 3, 3, 3]),
+        ("Europe/Helsinki", "2021-10-31", [3, 4, 3, 3, 3, 3, 3, 3]),  # repeats the hour after an edge
+        ("Europe/Helsinki", "2021-03-28", [3, 2, 3, 3, 3, 3, 3, 3]),  # skips an edge
+    ],
+)
+def test_intervals_of_hours_follow_a_change_of_the_clock(browser, broker, zone, day, hours):
+    start = datetime.fromisoformat(day).replace(tzinfo=ZoneInfo(zone)).astimezone(UTC)
+    times = [(start + timedelta(hours=hour)).isoformat() for hour in range(-24, 48)]
+    table = "\n".join(["key,time,value", *(f"urn:clock,{time},1" for time in times)])
+    HTTP.post(f"{broker.http}/history/clock", content=table, headers={"Content-Type": "text/csv"}).raise_for_status()
+    history = {"name": "clock", "aggregate": "sum", "every": "PT3H", "range": f"{times[24]}/{times[24 + sum(hours)]}"}
+    tiles = [{"title": "Hours", "history": history, "options": {"type": "bar"}}]
+    post_update(broker, build_storing_update("clock", {"title": "Clock", "tiles": tiles}))
+    with open_page(browser, broker.http, "dashboards?stored=clock", timezone_id=zone) as page:
+        expect(tile(page, "Hours")).to_have_attribute("data-state", "live")
+        assert [line[2:] for line in save_csv(page, "Hours")[1:]] == [[str(count), str(count), ""] for count in hours]

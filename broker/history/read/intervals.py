@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from dataclasses import dataclass
-from datetime import UTC, date, datetime, tzinfo
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from functools import lru_cache
 from typing import Protocol
 
 from triplewire.broker.history.points import DAY_US, MAX_TIME_US, MIN_TIME_US, to_datetime, to_microseconds
 
 _EPOCH_ORDINAL = date(1970, 1, 1).toordinal()
+_HOUR_US = DAY_US // 24
 FIRST_MONDAY = 4  # in days since 1970-01-01
 _SHORT_DURATIONS_S = {
     **{f"PT{count}S": count for count in (1, 10, 30)},
@@ -59,7 +61,11 @@ class FixedIntervals:
 
 @dataclass(frozen=True, slots=True)
 class IntervalsWithinDays:
-    """Intervals that start again at each midnight in `zone`, so that the last one of a day can be shorter."""
+    """Intervals that start again at each midnight in `zone`, so that the last one of a day can be shorter.
+
+    Those of more than an hour start at the same times of the clock on every day, so one of them takes up a change of
+    the clock. Shorter ones keep their length.
+    """
 
     length_us: int
     zone: tzinfo
@@ -67,6 +73,10 @@ class IntervalsWithinDays:
     def find_interval(self, time_us: int) -> tuple[int, int]:
         """Return the start and the end of the interval that contains a time."""
         day_start_us, day_end_us = FixedIntervals(DAY_US, self.zone).find_interval(time_us)
+        if self.length_us > _HOUR_US and day_end_us - day_start_us != DAY_US:
+            edges = _list_clock_edges(day_start_us, day_end_us, self.length_us, self.zone)
+            index = bisect_right(edges, time_us, hi=len(edges) - 1)
+            return edges[index - 1], edges[index]
         start_us = time_us - (time_us - day_start_us) % self.length_us
         return start_us, min(start_us + self.length_us, day_end_us)
 
@@ -133,6 +143,15 @@ def _find_midnight(day: int, zone: tzinfo) -> int:
     if not MIN_TIME_US - DAY_US <= day * DAY_US <= MAX_TIME_US + DAY_US:
         return MIN_TIME_US if day < 0 else MAX_TIME_US
     return to_microseconds(datetime.fromordinal(_EPOCH_ORDINAL + day).replace(tzinfo=zone))
+
+
+@lru_cache(maxsize=64)
+def _list_clock_edges(day_start_us: int, day_end_us: int, length_us: int, zone: tzinfo) -> list[int]:
+    """Return the ends of a day, and the times between them at which the clock first shows a multiple of a length."""
+    midnight = datetime.combine(to_datetime(day_start_us).astimezone(zone).date(), time(), zone)
+    clock_times = (midnight + timedelta(microseconds=offset_us) for offset_us in range(length_us, DAY_US, length_us))
+    edges = {edge_us for edge_us in map(to_microseconds, clock_times) if day_start_us < edge_us < day_end_us}
+    return [day_start_us, *sorted(edges), day_end_us]
 
 
 def suggest_duration(span_us: int, max_interval_count: int) -> str:

@@ -1,7 +1,7 @@
 // The intervals of the viewer's clock and calendar by which a tile aggregates: their edges and their names.
 
 import { formatTime } from "../ui/format.js";
-import { DAY_MS, MINUTE_MS } from "./time_ranges.js";
+import { DAY_MS, HOUR_MS, MINUTE_MS } from "./time_ranges.js";
 
 const MONTH = new Intl.DateTimeFormat("en-US", { month: "short" });
 const DAY = new Intl.DateTimeFormat("en-US", { month: "short", day: "numeric" });
@@ -38,7 +38,15 @@ export function findIntervalEnd(start, { ms, days = 0, months = 0 }) {
   const date = new Date(start);
   const findMidnight = dayCount =>
     new Date(date.getFullYear(), date.getMonth() + months, date.getDate() + dayCount).getTime();
-  return days || months ? findMidnight(days) : Math.min(start + ms, findMidnight(1));
+  if (days || months) return findMidnight(days);
+  return ms > HOUR_MS ? findClockEdge(date, ms, 1) : Math.min(start + ms, findMidnight(1));
+}
+
+/** Return the start of a date's interval of several hours, or of a later one. These follow a change of the clock. */
+function findClockEdge(date, ms, laterCount) {
+  const hours = ms / HOUR_MS;
+  const hour = (Math.floor(date.getHours() / hours) + laterCount) * hours;
+  return new Date(date.getFullYear(), date.getMonth(), date.getDate(), hour).getTime();
 }
 
 /** Return the start of the interval that contains a time. */
@@ -48,7 +56,8 @@ function findIntervalStart(time, { ms, days, months }) {
   if (months) return new Date(year, month - (month % months)).getTime();
   const daysSinceMonday = (date.getDay() + 6) % 7;
   const midnight = new Date(year, month, date.getDate() - (days === 7 ? daysSinceMonday : 0)).getTime();
-  return days ? midnight : time - ((time - midnight) % ms);
+  if (days) return midnight;
+  return ms > HOUR_MS ? findClockEdge(date, ms, 0) : time - ((time - midnight) % ms);
 }
 
 /** Return the [start, end] of each interval that overlaps a period. */

@@ -8,7 +8,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from triplewire.broker.history.points import DAY_US, MAX_TIME_US, MIN_TIME_US, format_time, parse_time, to_microseconds
-from triplewire.broker.history.read.intervals import FixedIntervals
+from triplewire.broker.history.read.intervals import FixedIntervals, IntervalsWithinDays
 
 
 @pytest.mark.parametrize(
@@ -30,6 +30,12 @@ def test_local_days_cover_all_times_once(zone, first_day, lengths_h):
         times = [to_microseconds(midnight + timedelta(minutes=minutes)) for minutes in range(int(length_h * 60))]
         midnight += timedelta(hours=length_h)
         assert set(map(intervals.find_interval, times)) == {(times[0], to_microseconds(midnight))}
+        for count in (4, 8, 12, 16):
+            find_part = IntervalsWithinDays(DAY_US // count, ZoneInfo(zone)).find_interval
+            assert all(find_part(time)[0] <= time < find_part(time)[1] for time in times)
+            starts, ends = zip(*sorted(set(map(find_part, times))), strict=True)
+            assert (*starts, to_microseconds(midnight)) == (times[0], *ends)
+            assert len(starts) <= count
 
 
 @pytest.mark.parametrize("zone", [UTC, ZoneInfo("Pacific/Kiritimati"), ZoneInfo("America/Adak")])

@@ -127,6 +127,8 @@ def find_starts(zone, every, is_aligned):
     def localize(midnights):
         return midnights.tz_localize(zone, nonexistent="shift_forward").tz_convert("UTC").as_unit("us")
 
+    if every == "7h" and is_aligned:
+        return localize(local.floor("1D") + (local - local.floor("1D")).floor("7h")).asi8
     if length := {"45m": "45min", "PT1H": "1h", "7h": "7h"}.get(every):
         midnights = localize(local.floor("1D"))
         return (
