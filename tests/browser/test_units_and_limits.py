@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from browser.actions import click_button, post_update
+from browser.audit import save_screenshots
 from browser.dashboards import build_storing_update, choose_action, save_both_widths, save_csv, tile
 from playwright.sync_api import expect
 from support.pages import open_page
