@@ -78,11 +78,11 @@ class Site:
         return cli.run(["import", *arguments, "--url", self.url])
 
     def import_file(self, file, mapping, *options):
-        """Import a file, and return the IDs of the imports that it warns of."""
+        """Import a file, and return the IDs of the imports that it asks about."""
         self.capsys.readouterr()
         assert self.run(f"{file}.csv", "--mapping", f"{mapping}.toml", *self.engine, *options) == 0
         self.output = self.capsys.readouterr().err
-        return re.findall(r"WARNING.*triplewire import undo (\w+)", self.output)
+        return re.findall(r"doubt:.*triplewire import undo (\w+)", self.output)
 
     def list_ids(self):
         self.capsys.readouterr()

@@ -29,7 +29,7 @@ from triplewire.clients.historic.loading.history_units import (
     find_mapped_units,
 )
 from triplewire.clients.historic.loading.import_log import ImportOrigin, ImportRecord
-from triplewire.clients.historic.loading.import_points import compare_points
+from triplewire.clients.historic.loading.import_points import compare_points, has_unreplaced_points, parse_point
 from triplewire.clients.historic.loading.loading import open_part_files
 from triplewire.clients.historic.loading.overwriting import Overwrites, find_overwritten_points
 from triplewire.clients.historic.loading.resume import START_POSITION, LoadProgressFile, locate_progress_file
@@ -40,7 +40,8 @@ from triplewire.clients.historic.point_mapping import TIME_PREDICATE, VALUE_PRED
 from triplewire.clients.protocol.history_edits import HistoryEdit
 from triplewire.clients.sparql import SparqlClient
 
-from .doubts import Consent
+from .doubts import Consent, print_doubts
+from .earlier_imports import choose_replaced_imports, find_earlier_backfills, undo_replaced_imports
 from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option_given
 from .preview import print_notes
 from .progress import progress_bar
@@ -96,7 +97,8 @@ class HistoryDestination:
     ) -> None:
         """Send the points in `directory`, with a progress bar and a final summary on standard error.
 
-        It takes `consent` to overwrite the points of other files, or to join their series by a guess.
+        It takes `consent` to overwrite the points of other files, to join their series by a guess, and to replace or
+        keep what the same files have stored with another mapping.
 
         Raises:
             click.ClickException: The user has not consented to that. Nothing was loaded.
@@ -116,11 +118,20 @@ class HistoryDestination:
             list_own_imports = partial(
                 recorder.list_own_imports, paths, self.name, dataset_id, trusts_paths=trusts_paths
             )
+            groups = find_earlier_backfills(
+                recorder,
+                self.broker,
+                client,
+                self.name,
+                lambda earlier: has_unreplaced_points(earlier, files.read_lines()),
+            )
+            replaced_imports = choose_replaced_imports(groups, consent)
             consent.require_for_stored_readings(
                 self._find_overwritten(client, files.read_lines(), list_own_imports()).doubts,
                 shares_sensor=self._has_guessed_sensor(client, consent) and not any(list_own_imports()),
             )
-            recorder.start_backfill(files, self.name, editor, dataset_id)
+            undo_replaced_imports(replaced_imports, self.broker)
+            recorder.start_backfill(files, self.name, dataset_id)
             find_span = partial(self._find_next_span, client, files, progress_file)
             if pace.restart_from_beginning or not recorder.check_resumption(editor, find_span):
                 progress_file.save(START_POSITION)
@@ -190,10 +201,18 @@ class HistoryDestination:
             trusts_paths = not consent.guessed_sensor
             yield from recorder.list_own_imports((), self.name, client.dataset_facts().id, trusts_paths=trusts_paths)
 
+        def leaves_points(earlier: ImportRecord) -> bool:  # These lines spell their times otherwise than parts do.
+            places = {parse_point(line)[:2] for line in lines}
+            return any(parse_point(line)[:2] not in places for line in earlier.open_parts().read_lines())
+
         with self.broker.create_client() as client:
             self._warn_of_other_keys(client, lambda: iter(lines), "correct the mapping")
             count, doubts = self._find_overwritten(client, (line + b"\n" for line in lines), list_own_imports())
             shares_sensor = self._has_guessed_sensor(client, consent) and not any(list_own_imports())
+            if preview.is_complete and consent.earlier != "keep":
+                recorder = self.broker.create_recorder(read_origin())
+                groups = find_earlier_backfills(recorder, self.broker, client, self.name, leaves_points)
+                print_doubts([group.doubt for group in groups])
         if count:
             scope = "" if preview.is_complete else ", among the first readings alone"
             print(f"the import would replace the value of {format_count(count, 'point')}{scope}", file=sys.stderr)

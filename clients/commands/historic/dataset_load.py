@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -16,6 +17,7 @@ from triplewire.broker.runtime.memory import measure_available_bytes
 from triplewire.clients.commands.common import format_count, warn_of_expired_times
 from triplewire.clients.commands.status import fetch_health
 from triplewire.clients.historic.loading.corrections import Correction, Overlap, compare_with_dataset
+from triplewire.clients.historic.loading.dataset_undo import has_unreplaced_readings
 from triplewire.clients.historic.loading.import_log import ImportOrigin
 from triplewire.clients.historic.loading.loading import load_into_broker, load_into_data_directory, open_part_files
 from triplewire.clients.historic.loading.online import RETENTION_RAN_WARNING, OnlineLoadSettings
@@ -35,7 +37,8 @@ from triplewire.clients.historic.plain.evaluation import format_quad
 from triplewire.clients.historic.plain.preview import ImportPreview
 from triplewire.clients.historic.plan import MappingPlan
 
-from .doubts import Consent
+from .doubts import Consent, print_doubts
+from .earlier_imports import EarlierImports, choose_replaced_imports, find_earlier_imports, undo_replaced_imports
 from .options import LoadDestination, LoadPacingOptions, SparkOptions
 from .progress import progress_bar
 from .recording import ImportRecorder
@@ -62,7 +65,8 @@ def load_into_dataset(
     """Load the parts in `directory`, with a progress bar and a final summary on standard error.
 
     With an `origin`, the load is an import: it corrects the results of observations, and can be undone. It needs
-    `consent` to overwrite results that did not come from the same files, or to join their series by a guess.
+    `consent` to overwrite results that did not come from the same files, to join their series by a guess, and to
+    replace or keep what the same files have stored with another mapping.
 
     Raises:
         click.ClickException: The user has not consented to that. Nothing was loaded.
@@ -161,10 +165,14 @@ class _DatasetLoad:
             return
         graph = self._destination.graph
         earlier = self._recorder.read_earlier_imports(graph, dataset_id)
+        quads = ImportedQuads(self._files.read_blocks, graph)
         overlap = None
         try:
             self._recorder.recognize_earlier_imports(lookup, dataset_id)
-            overlap = _compare_and_warn(ImportedQuads(self._files.read_blocks, graph), lookup, earlier)
+            overlap = _compare_and_warn(quads, lookup, earlier)
+            groups = _find_earlier_imports(
+                self._recorder, self._destination, quads, overlap, lookup, dataset_id=dataset_id
+            )
             has_sensor = _has_guessed_sensor(lookup, self._consent)
         except ConnectionLost:
             raise
@@ -174,13 +182,17 @@ class _DatasetLoad:
                 f"import cannot be undone: {error}"
             )
         else:
-            self._overlap = overlap
-            self._has_compared = True
+            replaced_imports = choose_replaced_imports(groups, self._consent)
             if overlap.corrections or has_sensor:
                 paths, trusts_paths = self._files.source_paths, not self._consent.guessed_sensor
                 own_imports = list(self._recorder.list_own_imports(paths, None, dataset_id, trusts_paths=trusts_paths))
                 overwrites = find_overwritten_results(overlap.corrections, own_imports).doubts
                 self._consent.require_for_stored_readings(overwrites, shares_sensor=has_sensor and not own_imports)
+            if replaced_imports:
+                undo_replaced_imports(replaced_imports, self._destination)
+                overlap = compare_with_dataset(quads, lookup, self._recorder.read_earlier_imports(graph, dataset_id))
+            self._overlap = overlap
+            self._has_compared = True
         self._recorder.start_load(self._files, graph, lookup, dataset_id, overlap)
 
     def _has_first_readings(self, line_count: int) -> bool:
@@ -215,6 +227,19 @@ def _has_guessed_sensor(lookup: QuadLookup, consent: Consent) -> bool:
     return bool(consent.guessed_sensor) and lookup.has_readings_of(consent.guessed_sensor)
 
 
+def _find_earlier_imports(
+    recorder: ImportRecorder,
+    destination: LoadDestination,
+    quads: ImportedQuads,
+    overlap: Overlap,
+    lookup: QuadLookup,
+    *,
+    dataset_id: str,
+) -> list[EarlierImports]:
+    leaves_readings = partial(has_unreplaced_readings, quads=quads, overlap=overlap, lookup=lookup)
+    return find_earlier_imports(recorder, destination, recorder.list_other_mappings(None, dataset_id), leaves_readings)
+
+
 def _compare_and_warn(quads: ImportedQuads, lookup: QuadLookup, earlier: Iterable[ImportedQuads]) -> Overlap:
     overlap = compare_with_dataset(quads, lookup, earlier)
     for text in describe_undecided(overlap, lookup):
@@ -233,7 +258,7 @@ def print_expected_corrections(
 ) -> None:
     """Print how many stored results an import of the previewed quads would replace, or why that is unknown.
 
-    `read_origin` hashes the files, and so is called only if there are such results.
+    `read_origin` hashes the files, and so is called only if there are such results, or all rows are previewed.
     """
     if destination.data is not None:
         from triplewire.broker.backup.directory import is_data_directory
@@ -246,7 +271,12 @@ def print_expected_corrections(
         with _open_lookup(destination) as (lookup, dataset_id):
             recorder = destination.create_recorder(ImportOrigin(mapping_hash=hash_mapping_without_paths(mapping)))
             earlier = recorder.read_earlier_imports(destination.graph, dataset_id)
-            corrections = _compare_and_warn(quads, lookup, earlier).corrections
+            overlap = _compare_and_warn(quads, lookup, earlier)
+            corrections = overlap.corrections
+            if preview.is_complete and consent.earlier != "keep":
+                recorder = destination.create_recorder(read_origin())
+                groups = _find_earlier_imports(recorder, destination, quads, overlap, lookup, dataset_id=dataset_id)
+                print_doubts([group.doubt for group in groups])
             has_sensor = _has_guessed_sensor(lookup, consent)
     except (ClientError, BrokerError) as error:
         _print_status(f"note: the results that the import would replace are not counted: {error}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Final
 
 import click
 
@@ -12,6 +13,8 @@ from triplewire.clients.historic.doubts import describe_shared_sensor
 from triplewire.clients.prefixes import escape_control_characters
 
 from .terminal import is_interactive
+
+EARLIER_CHOICES: Final = click.Choice(["replace", "keep"])
 
 
 def print_doubts(doubts: Sequence[str]) -> None:
@@ -33,11 +36,13 @@ class Consent:
 
     Attributes:
         guessed_sensor: The IRI of the mapping's sensor, if the user has not confirmed its name.
+        earlier: Whether to `replace` or to `keep` the readings that the same file has stored with another mapping.
     """
 
     accepts_doubts: bool = False
     overwrites: bool = False
     guessed_sensor: str = ""
+    earlier: str = ""
 
     def require_for_doubts(self, doubts: Sequence[str]) -> None:
         """Print doubts, and raise a `click.ClickException` unless the user accepts them."""
@@ -56,6 +61,17 @@ class Consent:
         doubts = [describe_shared_sensor(self.guessed_sensor)] if shares_sensor else []
         print_doubts([*doubts, *overwrites])
         return doubts
+
+    def choose_for_earlier_import(self) -> str:
+        """Return `replace` or `keep`. Raise a `click.ClickException` if neither an option nor a terminal can tell."""
+        if self.earlier:
+            return self.earlier
+        if not is_interactive():
+            raise click.ClickException(
+                "nothing was loaded. If the mapping corrects the earlier one, add --earlier replace. If it reads other "
+                "data from the file, add --earlier keep"
+            )
+        return str(click.prompt("Replace the earlier readings, or keep them?", type=EARLIER_CHOICES, err=True))
 
     def _ask_about_doubts(self, doubts: Sequence[str]) -> None:
         if doubts and not self.accepts_doubts and not _confirm("Is the mapping right as it is?"):

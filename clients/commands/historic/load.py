@@ -47,7 +47,7 @@ from triplewire.clients.prefixes import escape_control_characters
 
 from .backfill import HistoryDestination
 from .dataset_load import load_into_dataset, print_expected_corrections
-from .doubts import Consent, announce_doubts, print_doubts
+from .doubts import EARLIER_CHOICES, Consent, announce_doubts, print_doubts
 from .draft import draft
 from .import_subcommands import generate, parts
 from .options import (
@@ -221,6 +221,11 @@ class _ImportCommand(SectionedCommand, click.Group):
         "that removes most of it."
     ),
 )
+@click.option(
+    "--earlier",
+    type=EARLIER_CHOICES,
+    help="What to do with the readings that the same file has stored with another mapping, such as in a wrong zone.",
+)
 @replace_option
 @click.option(
     "--dry-run",
@@ -247,6 +252,7 @@ def load(  # noqa: PLR0917 - one for each option
     *,
     accepts_doubts: bool,
     force: bool,
+    earlier: str | None,
     replaces_graph: bool,
     dry_run: bool,
     no_spark: bool,
@@ -262,7 +268,8 @@ def load(  # noqa: PLR0917 - one for each option
     also be stopped. --out writes parts, which `import parts` loads.
 
     A corrected file replaces the values of its own earlier import. To overwrite any other readings, the command needs
-    your consent. A register, which is a file of things without times, replaces its previous version in the broker.
+    your consent. So it does to replace what a corrected mapping would store a second time. A register, which is a file
+    of things without times, replaces its previous version in the broker.
 
     If a file contradicts the mapping, or the mapping has a line that is marked as a doubt, nothing is loaded. On a
     terminal, the command asks instead.
@@ -284,7 +291,7 @@ def load(  # noqa: PLR0917 - one for each option
     backfill = None if history is None else HistoryDestination.prepare(history, destination, mapping_file, located)
     should_load = out is None or backfill is not None or is_option_given("url") or is_option_given("data")
     guessed_sensor = find_guessed_sensor(mapping_file.read_text("utf-8", "replace"), mapping.base_iri)
-    consent = Consent(accepts_doubts, force, guessed_sensor)
+    consent = Consent(accepts_doubts, force, guessed_sensor, earlier or "")
     if dry_run:
         checked = (replacement or backfill or destination) if should_load else None
         _run_dry(mapping_file, mapping, paths, spark, checked, consent=consent)

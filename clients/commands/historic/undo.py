@@ -65,13 +65,18 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
         for record in reversed(records):
             if record.id in ids:
                 with lock_target(record.history), show_spinner("removing"):
-                    summary = _undo_import(record.id, destination, client)
+                    summary = undo_logged_import(record.id, destination, client)
                 print(summary, file=sys.stderr)
     if changes_dataset:
         print("note: if you keep an archive, read it with --as-of now to leave these readings out", file=sys.stderr)
 
 
-def _undo_import(id_: str, destination: LoadDestination, client: SparqlClient) -> str:
+def undo_logged_import(id_: str, destination: LoadDestination, client: SparqlClient) -> str:
+    """Undo an import, remove it from the log, and return a summary. The caller holds the lock of its target.
+
+    Raises:
+        click.ClickException, HistoryError, ClientError: The import is not completely undone, and stays in the log.
+    """
     url = redact_url(destination.url).rstrip("/")
     records = ImportLog(os.environ).list_records()  # The log may have changed during the wait for the lock.
     record = next((record for record in records if record.id == id_), None)

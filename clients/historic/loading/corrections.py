@@ -2,7 +2,9 @@
 
 An observation has one *result*: its `sosa:hasSimpleResult`, and its link to a quantity with that quantity's class,
 number and unit. If an import contradicts any of these quads, or has no unit where the stored result has one, its
-result replaces the whole stored one. Otherwise the import only adds. All other quads of the observation stay.
+result replaces the whole stored one. An observation also has one `sosa:resultTime`. If it has another than the import
+states, the old and the new result of its correction include the times. Otherwise the import only adds. All other quads
+of the observation stay.
 
 SSN allows several links to quantities, such as an x and a y, or the same value in another unit. So a link never
 contradicts another, and the result includes only the observation's *own* quantity, which its IRI identifies, and those
@@ -52,6 +54,7 @@ from .stored_readings import (
 
 HAS_RESULT: Final = NamedNode(f"{SOSA}hasResult")
 SIMPLE_RESULT: Final = NamedNode(f"{SOSA}hasSimpleResult")
+RESULT_TIME: Final = NamedNode(f"{SOSA}resultTime")
 NUMERIC_VALUE: Final = NamedNode(f"{QUDT}numericValue")
 UNIT: Final = NamedNode(f"{QUDT}unit")
 _QUANTITY_CLASS: Final = (NamedNode(f"{RDF}type"), NamedNode(f"{QUDT}QuantityValue"))
@@ -129,21 +132,16 @@ def compare_with_dataset(quads: ImportedQuads, lookup: QuadLookup, earlier: Iter
         SyntaxError: A line of the import is invalid.
     """
     overlap = Overlap()
-    other_quads: defaultdict[bytes, list[Quad]] = defaultdict(list)  # the stored parts of results that the import lacks
-    for batch in batch_readings(select_shared_readings(quads, lookup)):
-        if (stored := fetch_subjects(batch, lookup)) is not None:
-            quad_by_line = parse_lines(batch)
-            overlap.add_present_lines([line for line, quad in quad_by_line.items() if quad in stored])
-            for quad in quad_by_line.values():
-                stored.remove(quad)
-            for quad in filter(lambda quad: quad.predicate in _SINGLE_VALUED_PREDICATES, stored):
-                other_quads[str(quad.subject).encode()].append(quad)
+    other_quads = _compare_lines(quads, lookup, overlap)
     if not other_quads:
         return overlap
     subjects = {*other_quads, *(subject for subject, result in read_result_links(quads) if result in other_quads)}
     new_results = read_results(quads, subjects)
     old_results = dict(fetch_results(new_results, lookup))
     linking = {str(key[0]).encode() for key, old in old_results.items() if _select_links(old - new_results[key])}
+    retimed = {subject for subject, stored_quads in other_quads.items() if select_times(stored_quads)}
+    new_times = read_times(quads, retimed)
+    old_times = fetch_times(new_times, lookup)
     linked: set[Quad] = set()
     for other in earlier if linking else ():
         linked.update(*map(_select_links, read_results(other, linking).values()))
@@ -153,7 +151,11 @@ def compare_with_dataset(quads: ImportedQuads, lookup: QuadLookup, earlier: Iter
         stated = {(quad.subject, quad.graph_name) for quad in new if quad.subject != observation[0]}
         old = old_results.get(observation, frozenset())
         old |= {quad for quad in own_quantity if (quad.subject, quad.graph_name) in stated and _can_be_deleted(quad)}
-        if replaced := select_replaced(old, new, linked):
+        replaced = select_replaced(old, new, linked)
+        if observation in new_times and old_times[observation] - new_times[observation]:
+            replaced = (replaced or old & new) | old_times[observation]
+            overlap.corrections.append(Correction(observation, replaced, new | new_times[observation]))
+        elif replaced:
             overlap.corrections.append(Correction(observation, replaced, new))
         if _select_links(new - old):
             links = _select_links(old - new - replaced)
@@ -161,8 +163,27 @@ def compare_with_dataset(quads: ImportedQuads, lookup: QuadLookup, earlier: Iter
     return overlap
 
 
+def _compare_lines(quads: ImportedQuads, lookup: QuadLookup, overlap: Overlap) -> dict[bytes, list[Quad]]:
+    """Add the stored lines to `overlap`. Return by subject the stored times and parts of results that differ."""
+    other_quads: defaultdict[bytes, list[Quad]] = defaultdict(list)
+    for batch in batch_readings(select_shared_readings(quads, lookup)):
+        if (stored := fetch_subjects(batch, lookup)) is not None:
+            quad_by_line = parse_lines(batch)
+            overlap.add_present_lines([line for line, quad in quad_by_line.items() if quad in stored])
+            for quad in quad_by_line.values():
+                stored.remove(quad)
+            for quad in filter(lambda quad: quad.predicate in (*_SINGLE_VALUED_PREDICATES, RESULT_TIME), stored):
+                other_quads[str(quad.subject).encode()].append(quad)
+    return other_quads
+
+
 def _select_links(quads: Result) -> list[Quad]:
     return [quad for quad in quads if quad.predicate == HAS_RESULT]
+
+
+def select_times(quads: Iterable[Quad]) -> Result:
+    """Return the quads that state the time of an observation."""
+    return frozenset(quad for quad in quads if quad.predicate == RESULT_TIME and _can_be_deleted(quad))
 
 
 def _has_same_unit(link: Quad, old: Result, new: Result) -> bool:
@@ -226,7 +247,7 @@ def omit_other_quantities(stored: Result, known: Result) -> Result:
 
 
 def build_removal(triples: Sequence[tuple[str, ...]]) -> str:
-    """Return the operation that deletes the stored results which a short mapping's `triples` replace.
+    """Return the operation that deletes the stored results and times which a short mapping's `triples` replace.
 
     A result with a quantity is always deleted, because the update then inserts all its parts again.
     """
@@ -237,39 +258,72 @@ def build_removal(triples: Sequence[tuple[str, ...]]) -> str:
         for subject, predicate, value in triples
         if predicate == simple_result
     )
+    times = " ".join(f"({subject} {value})" for subject, predicate, value in triples if predicate == str(RESULT_TIME))
     quantity = f"?o {link} ?r . ?r a {_QUANTITY_CLASS[1]} ; {NUMERIC_VALUE} ?number ; {UNIT} ?unit"
     is_own = 'REPLACE(STR(?o), "{0}", "{1}") = REPLACE(STR(?r), "{0}", "{1}")'.format(*_OWN_QUANTITY_RENAMING)
     return (
         f"DELETE {{ ?o {simple_result} ?old . {quantity} }} WHERE {{ VALUES (?o ?new) {{ {rows} }} "
         f"?o {simple_result} ?old OPTIONAL {{ {quantity} FILTER ({is_own}) }} "
-        "FILTER (!BOUND(?new) || !sameTerm(?old, ?new) || BOUND(?r)) }"
+        "FILTER (!BOUND(?new) || !sameTerm(?old, ?new) || BOUND(?r)) } ;\n"
+        f"DELETE {{ ?o {RESULT_TIME} ?old }} WHERE {{ VALUES (?o ?new) {{ {times} }} "
+        f"?o {RESULT_TIME} ?old FILTER (!sameTerm(?old, ?new)) }}"
     )
 
 
 def read_results(quads: ImportedQuads, subjects: Collection[bytes]) -> dict[Observation, Result]:
     """Return the results that an import gives to the observations `subjects`, which are in angle brackets."""
-    marks = [f" {predicate} ".encode() for predicate in (*_SINGLE_VALUED_PREDICATES, _QUANTITY_CLASS[1])]
+    return _extract_results(_load_lines(quads, subjects, (*_SINGLE_VALUED_PREDICATES, _QUANTITY_CLASS[1])))
+
+
+def read_times(quads: ImportedQuads, subjects: Collection[bytes]) -> dict[Observation, Result]:
+    """Return the times that an import gives to the observations `subjects`, which are in angle brackets."""
+    return dict(_group_times(_load_lines(quads, subjects, [RESULT_TIME]))) if subjects else {}
+
+
+def fetch_times(observations: Collection[Observation], lookup: QuadLookup) -> defaultdict[Observation, Result]:
+    """Return the stored times of `observations`. Raises `ClientError`."""
+    store = OxigraphStore()
+    for subjects, in_named_graphs in _batch_observations(observations):
+        store.extend(select_times(lookup.find_quads(subjects, in_named_graphs=in_named_graphs)))
+    return _group_times(store)
+
+
+def _group_times(store: OxigraphStore) -> defaultdict[Observation, Result]:
+    times: defaultdict[Observation, Result] = defaultdict(frozenset)
+    for quad in select_times(store):
+        times[quad.subject, quad.graph_name] |= {quad}
+    return times
+
+
+def _load_lines(quads: ImportedQuads, subjects: Collection[bytes], terms: Sequence[NamedNode]) -> OxigraphStore:
+    """Return a store with those lines of some subjects and their results that have one of `terms`."""
+    marks = [f" {term} ".encode() for term in terms]
     store = OxigraphStore()
     for batch in batch_readings(read_with_results(quads, subjects)):
         lines = [line for line in chain.from_iterable(batch) if any(mark in line for mark in marks)]
         store.load(b"".join(lines), RdfFormat.N_QUADS)
-    return _extract_results(store)
+    return store
 
 
 def fetch_results(observations: Iterable[Observation], lookup: QuadLookup) -> Iterator[tuple[Observation, Result]]:
     """Yield the stored result of each of `observations` that has one. Raises `ClientError`."""
     wanted = dict.fromkeys(observations)
+    for subjects, in_named_graphs in _batch_observations(wanted):
+        store = OxigraphStore()
+        store.extend(lookup.find_quads(subjects, in_named_graphs=in_named_graphs))
+        if quantities := _list_iris(link.object for link in store.quads_for_pattern(None, HAS_RESULT, None)):
+            store.extend(lookup.find_quads(quantities, in_named_graphs=in_named_graphs))
+        yield from (item for item in _extract_results(store).items() if item[0] in wanted)
+
+
+def _batch_observations(observations: Collection[Observation]) -> Iterator[tuple[list[str], bool]]:
+    """Yield the IRIs for each query, and whether those observations are in named graphs."""
     for in_named_graphs in (False, True):
         subjects = _list_iris(
-            subject for subject, graph in wanted if isinstance(graph, DefaultGraph) != in_named_graphs
+            subject for subject, graph in observations if isinstance(graph, DefaultGraph) != in_named_graphs
         )
         for start in range(0, len(subjects), _OBSERVATIONS_PER_QUERY):
-            store = OxigraphStore()
-            find_quads = partial(lookup.find_quads, in_named_graphs=in_named_graphs)
-            store.extend(find_quads(subjects[start : start + _OBSERVATIONS_PER_QUERY]))
-            if quantities := _list_iris(link.object for link in store.quads_for_pattern(None, HAS_RESULT, None)):
-                store.extend(find_quads(quantities))
-            yield from (item for item in _extract_results(store).items() if item[0] in wanted)
+            yield subjects[start : start + _OBSERVATIONS_PER_QUERY], in_named_graphs
 
 
 def _list_iris(terms: Iterable[object]) -> list[str]:

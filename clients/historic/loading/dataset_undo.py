@@ -52,6 +52,7 @@ from .previous_results import (
 )
 from .stored_readings import (
     BrokerLookup,
+    ImportedQuads,
     QuadLookup,
     batch_readings,
     fetch_subjects,
@@ -59,6 +60,7 @@ from .stored_readings import (
     has_observations,
     has_stored_line,
     parse_lines,
+    read_readings,
     read_result_links,
     read_subjects,
     read_with_results,
@@ -157,15 +159,15 @@ def _move_above_later_imports(
     return {observation: PreviousResult(quads, record.last_run_ns) for observation, quads in results.items()}
 
 
-def has_unreplaced_readings(earlier: ImportRecord, record: ImportRecord, overlap: Overlap, lookup: QuadLookup) -> bool:
-    """Return whether the dataset has readings from an earlier import that the import `record` leaves beside its own."""
+def has_unreplaced_readings(earlier: ImportRecord, quads: ImportedQuads, overlap: Overlap, lookup: QuadLookup) -> bool:
+    """Return whether the dataset has readings from an earlier import that would stay beside an import of `quads`."""
     if not earlier.knows_present_lines:
         return False
     # A line is recognized without its object, because the store may have written that in another form.
     corrected = {
         f"{quad.subject} {quad.predicate}".encode() for each in overlap.corrections for quad in each.removed_quads
     }
-    unrepeated = _exclude_lines(earlier.read_owned_readings(), _hash_lines(record.read_readings()))
+    unrepeated = _exclude_lines(earlier.read_owned_readings(), _hash_lines(read_readings(quads)))
     remaining = (
         [line for line in lines if b" ".join(line.split(b" ", 2)[:2]) not in corrected] for lines in unrepeated
     )

@@ -101,15 +101,20 @@ class ImportOrigin:
 
     def find_shared_file(self, earlier: ImportOrigin) -> SourceFile | None:
         """Return a file that an earlier import has read too: under any name, or before rows were appended to it."""
-        digests = {file.digest for file in earlier.files}
-        earlier_by_path = {file.path: file for file in earlier.files}
-        for file in self.files:
-            if file.digest in digests:
-                return file
-            start = earlier_by_path.get(file.path)
-            if start is not None and start.size < file.size and SourceFile.read(Path(file.path), start.size) == start:
-                return file
-        return None
+        return next(filter(None, self._find_successors(earlier)), None)
+
+    def has_all_files_of(self, earlier: ImportOrigin) -> bool:
+        """Return whether this import shares each of the files that an earlier import has read."""
+        return all(self._find_successors(earlier))
+
+    def _find_successors(self, earlier: ImportOrigin) -> Iterator[SourceFile | None]:
+        """Yield for each file of an earlier import the file that has its content now, or None."""
+        file_by_digest = {file.digest: file for file in self.files}
+        file_by_path = {file.path: file for file in self.files}
+        for start in earlier.files:
+            file = file_by_path.get(start.path)
+            has_grown = file and start.size < file.size and SourceFile.read(Path(file.path), start.size) == start
+            yield file_by_digest.get(start.digest, file if has_grown else None)
 
 
 @dataclass(slots=True)

@@ -57,9 +57,9 @@ class _SortedLookup:
         return self._current == item
 
 
-def has_unreplaced_points(earlier: ImportRecord, record: ImportRecord) -> bool:
-    """Return whether an earlier import has points that the import `record` does not replace."""
-    replacements = _SortedLookup(_read_keys_and_times(record))
+def has_unreplaced_points(earlier: ImportRecord, lines: Iterable[bytes]) -> bool:
+    """Return whether an earlier import has points that some sorted lines of TSV do not replace."""
+    replacements = _SortedLookup(line.rpartition(b"\t")[0] for line in lines)
     return any(point not in replacements for point in _read_keys_and_times(earlier))
 
 

@@ -18,7 +18,7 @@ from triplewire.clients.protocol.histories import History
 from triplewire.clients.sparql import SparqlClient
 
 from .backfill import POINTS_PER_CHUNK
-from .corrections import NUMERIC_VALUE, SIMPLE_RESULT, UNIT, Correction, Result, read_results
+from .corrections import NUMERIC_VALUE, SIMPLE_RESULT, UNIT, Correction, Result, read_results, read_times, select_times
 from .history_keys import get_key, read_keys
 from .import_log import ImportRecord
 from .import_points import Point, download_period, parse_point
@@ -52,8 +52,10 @@ def find_overwritten_results(corrections: Sequence[Correction], own_imports: Ite
         if not foreign:
             break
         subjects = {str(subject).encode() for subject, _ in foreign}
+        retimed = {str(each.observation[0]).encode() for each in foreign.values() if select_times(each.old)}
+        times = read_times(record.open_quads(), retimed)
         for observation, result in read_results(record.open_quads(), subjects).items():
-            if observation in foreign and foreign[observation].old <= result:
+            if observation in foreign and foreign[observation].old <= result | times.get(observation, frozenset()):
                 del foreign[observation]
     if not foreign:
         return Overwrites(len(corrections))
@@ -69,7 +71,8 @@ def _describe_result(result: Result) -> str:
         if quad.predicate in (SIMPLE_RESULT, NUMERIC_VALUE) and isinstance(quad.object, Literal)
     }
     units = {str(quad.object).strip("<>").rpartition("/")[2] for quad in result if quad.predicate == UNIT}
-    return " ".join([*sorted(values), *sorted(units)])[:200] or "no value"
+    times = (f"at {quad.object.value}" for quad in select_times(result) if isinstance(quad.object, Literal))
+    return " ".join([*sorted(values), *sorted(units), *sorted(times)])[:200] or "no value"
 
 
 def find_overwritten_points(

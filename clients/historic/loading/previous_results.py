@@ -5,6 +5,8 @@ import, the later imports of that observation are replayed over its previous res
 dataset should have, and the previous results which those later imports should keep.
 
 A result with a quad that none of these imports knows has been changed by someone else. The replay ends there.
+
+A previous result includes the observation's time only if the import has replaced that too.
 """
 
 from __future__ import annotations
@@ -12,6 +14,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import chain
 
 from pyoxigraph import RdfFormat, parse
 
@@ -19,15 +22,19 @@ from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .corrections import (
     HAS_RESULT,
+    RESULT_TIME,
     SIMPLE_RESULT,
     Correction,
     Observation,
     Result,
     fetch_results,
+    fetch_times,
     format_lines,
     omit_other_quantities,
     read_results,
+    read_times,
     select_replaced,
+    select_times,
 )
 from .import_log import ImportRecord
 from .stored_readings import ImportedQuads, QuadLookup
@@ -47,7 +54,7 @@ def read_previous_results(record: ImportRecord) -> dict[Observation, PreviousRes
     for time_ns, text in record.read_previous_results():
         quads = frozenset(parse(text, RdfFormat.N_QUADS))
         for quad in quads:
-            if quad.predicate in (SIMPLE_RESULT, HAS_RESULT):
+            if quad.predicate in (SIMPLE_RESULT, HAS_RESULT, RESULT_TIME):
                 results[quad.subject, quad.graph_name] = PreviousResult(quads, time_ns)
     return results
 
@@ -100,6 +107,7 @@ class Withdrawal:
         self.final_results: dict[Observation, Result] = {}
         self._known_quads: dict[Observation, Result] = {}
         self._withdrawn_results: dict[Observation, Result] = {}
+        self._withdrawn_times: dict[Observation, Result] = {}
         previous_results = read_previous_results(record)
         later_previous_results = [read_previous_results(other) for other in later_records]
         corrected = set(previous_results)
@@ -115,6 +123,9 @@ class Withdrawal:
             self._later_imports.append(
                 _LaterImport(other, results, read_results(other.open_quads(), subjects), originals)
             )
+        previous = chain(previous_results.items(), *(results.items() for results in later_previous_results))
+        retimed = {str(subject).encode() for (subject, _), result in previous if select_times(result.quads)} & subjects
+        self._withdrawn_times = read_times(record.open_quads(), retimed)
         starts = read_original_results(record, corrected) | previous_results
         for observation, result in read_results(record.open_quads(), subjects).items():
             if observation in corrected:
@@ -129,7 +140,8 @@ class Withdrawal:
             if observation not in later.results or time_ns < start.time_ns:
                 continue
             previous = later.previous_results.get(observation)
-            if previous is not None and not previous.quads <= known_quads:
+            times = select_times(previous.quads if previous else ())
+            if previous is not None and not previous.quads - times <= known_quads:
                 later.previous_results[observation] = PreviousResult(previous.quads - (withdrawn - result), time_ns)
                 return
             original = later.original_results.get(observation)
@@ -138,7 +150,13 @@ class Withdrawal:
             # If the withdrawn import has only removed a unit, the later one has added it again, but must not own it.
             has_restored_unit = withdrawn < result and original is not None and not result <= original.quads
             if previous is not None or has_restored_unit or not result <= later.results[observation]:
-                later.previous_results[observation] = PreviousResult(result, time_ns)
+                if times <= self._withdrawn_times.get(observation, frozenset()) and (
+                    select_times(result) or not result
+                ):
+                    times = frozenset()  # Without the withdrawn import, the observation had another time, or none.
+                quads = result - select_times(result) | times if times else result
+                later.previous_results[observation] = PreviousResult(quads, time_ns)
+            result -= select_times(result)  # The later import states the time.
             known_quads |= later.results[observation]
             linked = linked_by_mapping[later.record.origin.mapping_hash or later.record.id]
             linked.update(later.results[observation], previous.quads if previous else ())
@@ -150,11 +168,18 @@ class Withdrawal:
 
     def find_corrections(self, lookup: QuadLookup) -> Iterator[Correction]:
         """Yield the changes to the dataset. A result that someone else has changed or deleted is left alone."""
+        stored_times = fetch_times([key for key, result in self.final_results.items() if select_times(result)], lookup)
         for observation, stored in fetch_results(self.final_results, lookup):
-            result, known_quads = self.final_results[observation], self._known_quads[observation]
+            result = self.final_results[observation]
+            known_quads = self._known_quads[observation] | self._withdrawn_times.get(observation, frozenset())
             old = omit_other_quantities(stored, known_quads)
+            if stored_times[observation] <= known_quads:
+                old |= stored_times[observation]
+            else:  # Someone has changed the time since.
+                result -= select_times(result)
             # The value of another import differs from the replay if a restore has lost a later run. It stays.
-            is_foreign = old - result and self._withdrawn_results[observation].isdisjoint(old - result)
+            replaced = old - result - stored_times[observation]
+            is_foreign = replaced and self._withdrawn_results[observation].isdisjoint(replaced)
             if old != result and old <= known_quads and not is_foreign:
                 yield Correction(observation, old, result)
 

@@ -37,6 +37,7 @@ def site(site_broker, tmp_path, monkeypatch, capsys):
 
 @pytest.fixture
 def consenting_user(monkeypatch):
-    """A user who agrees whenever an import asks whether to overwrite readings."""
+    """A user who agrees whenever an import asks whether to overwrite readings, and keeps earlier imports."""
     monkeypatch.setattr(doubts, "is_interactive", lambda: True)
     monkeypatch.setattr("click.confirm", lambda question, **_: question.startswith("Overwrite"))
+    monkeypatch.setattr("click.prompt", lambda *_, **__: "keep")

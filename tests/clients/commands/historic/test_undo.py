@@ -96,7 +96,7 @@ def test_file_is_recognized_after_it_has_grown_or_was_renamed(site):
     assert site.import_file("renamed", "bare") == [first_id]
 
 
-def test_no_warning_unless_earlier_readings_of_the_file_stay(site):
+def test_no_question_unless_earlier_readings_of_the_file_stay(site):
     Path("unit.toml").write_text(MAPPING.format(zone="+01:00", unit=', unit = "K"'))
     site.import_file("c", "bare")
     assert site.import_file("c", "unit") == []
@@ -565,7 +565,7 @@ def test_undo_does_not_bring_back_deleted_points(site):
     assert site.read_all() == before
 
 
-def test_warning_comes_before_anything_is_stored(site, monkeypatch):
+def test_question_comes_before_anything_is_stored(site, monkeypatch):
     site.import_file("c", "utc")
 
     def fail(*_, **__):
