@@ -9,12 +9,14 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import groupby
 from typing import Final, TypeAlias, TypeVar
 
 from .part_files import display_path
 from .plan import MappingSource
 
 _MAX_SEPARATING_COLUMNS: Final = 4
+_MIN_SHARE_IN_TURN: Final = 0.8
 
 ColumnT = TypeVar("ColumnT", bound=Hashable)
 ConflictGroup: TypeAlias = Sequence[tuple[int, Hashable]]
@@ -75,6 +77,26 @@ class ValueConflicts:
             verdict = f"That is right if {self.files[1]} corrects {self.files[0]}. If not, the mapping is wrong:"
         example = f"{self.example} in {self.files[0]}" if self.is_within_one_file else self.example
         return f"{count} different values from different rows. {outcome}. {verdict} {advice} An example is {example}"
+
+
+def recurs_in_turn(cells: Sequence[str]) -> bool:
+    """Return whether a column goes round its values, as one of depths or devices does, even with gaps or in any order.
+
+    A reading mostly returns to a recent value. Here, a value comes back only after at least half of the others.
+    """
+    cells = list(filter(None, cells))
+    count = len(set(cells))
+    # Several rows can share a turn. But without its repetitions, any column with two values would alternate.
+    turns = [cell for cell, _ in groupby(cells)] if count > 2 else cells
+    if count < 2 or len(turns) < 2 * count:
+        return False
+    min_distance = min(count, max(3, count / 2))
+    positions: dict[str, int] = {}
+    late_returns = 0
+    for position, cell in enumerate(turns):
+        late_returns += position - positions.get(cell, position) >= min_distance
+        positions[cell] = position
+    return late_returns >= _MIN_SHARE_IN_TURN * (len(turns) - count)
 
 
 def select_conflicting_groups(groups: Iterable[ConflictGroup]) -> list[ConflictGroup]:

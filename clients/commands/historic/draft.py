@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 import sys
 import tomllib
 import zipfile
@@ -21,9 +22,11 @@ from triplewire.clients.historic.loading.history_keys import read_live_series
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.parts.report import DEFAULT_MAX_REJECTED, RejectedRowLimit
+from triplewire.clients.historic.plain.file_formats import detect_record_format
 from triplewire.clients.historic.plain.preview import ImportPreview, preview_files
 from triplewire.clients.historic.register import Register
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections, DraftKind
+from triplewire.clients.historic.short_mapping.draft_doubts import TABLE_SUBJECT
 from triplewire.clients.historic.short_mapping.drafting import MappingDraft, draft_mapping
 from triplewire.clients.historic.short_mapping.home_assistant import is_home_assistant_export
 from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_mapping
@@ -91,6 +94,12 @@ class _LocalSample(click.Path):
     "  [detected]",
 )
 @click.option("--zone", type=ZoneParam(), help="Time zone of the times without an offset, such as Europe/Berlin.")
+@click.option("--zone-column", metavar="COLUMN", help="Column with the time zone of each row's time.")
+@click.option(
+    "--repeated-hour",
+    type=click.Choice(["first", "second"]),
+    help="What a time means in the hour that repeats in autumn, if the order of the rows does not tell.",
+)
 @click.option(
     "--date-order",
     type=click.Choice(["dmy", "mdy", "ymd"]),
@@ -112,8 +121,16 @@ class _LocalSample(click.Path):
     "missing_values",
     metavar="VALUE",
     multiple=True,
-    help="Value that means no reading, in all columns, such as -999. Repeat it for several, or give `none`.",
+    help="Number or word that means no reading, in all columns, such as -999 or ERR. Repeat it for several, or give "
+    "`none`. All other numbers and words are readings.",
 )
+@click.option(
+    "--drop-flagged/--keep-flagged",
+    "drops_invalid_rows",
+    default=None,
+    help="Whether to leave out the rows with a negative flag of validity, or a register's last row of sums.",
+)
+@click.option("--multiline/--no-multiline", default=None, help="Whether quoted cells have line breaks.  [detected]")
 @click.option("--encoding", metavar="NAME", help="Encoding of the file, such as UTF-8 or windows-1250.  [detected]")
 @click.option(
     "--header-line",
@@ -163,8 +180,9 @@ class _LocalSample(click.Path):
     "sheets",
     metavar="NAME",
     multiple=True,
-    help="Sheet of a workbook to read, or '*' for all visible sheets. Repeat it for several.  [the first visible]",
+    help="Sheet of a workbook to read, or '*' for all visible sheets. Repeat it for several.",
 )
+@click.option("--records", metavar="PATH", help="List to read if a JSON file has several, such as '$.observed[*]'.")
 @click.option(
     "--history",
     metavar="NAME",
@@ -181,10 +199,14 @@ def draft(
     time_columns: tuple[str, ...],
     time_format: str | None,
     zone: str | None,
+    zone_column: str | None,
+    repeated_hour: Literal["first", "second"] | None,
     date_order: Literal["dmy", "mdy", "ymd"] | None,
     first_year: int | None,
     decimal: str | None,
     missing_values: tuple[str, ...],
+    drops_invalid_rows: bool | None,
+    multiline: bool | None,
     encoding: str | None,
     header_line: int | None,
     sensor: str | None,
@@ -195,6 +217,7 @@ def draft(
     unit_columns: tuple[str, ...],
     ignored_columns: tuple[str, ...],
     sheets: tuple[str, ...],
+    records: str | None,
     history: str | None,
     url: str,
     access: CredentialAndTlsOptions,
@@ -231,19 +254,20 @@ def draft(
             "--time-column, --time-format, --quantity-column, --unit-column and --leave-out cannot be combined with "
             "--as register"
         )
-    if sheets and file.is_file() and not has_packed_suffix(file.name) and not zipfile.is_zipfile(file):
-        raise click.UsageError(f"--sheet needs a workbook, and {file} is none")
-    if out is not None and out.exists():
-        if _is_data_file(out, file):
-            raise click.ClickException(f"{out} already exists, and has the data: name a new file")
-        if not force:
-            raise click.ClickException(f"{out} already exists: name a new file, or replace it with --force")
+    if zone and zone_column:
+        raise click.UsageError("--zone cannot be combined with --zone-column")
+    _check_files(file, out, sheets, records, force=force)
     sensor_columns, separator = _split_sensor_template(sensor_columns)
     corrections = DraftCorrections(
         kind="readings" if sensor or sensor_per_column or has_options_for_readings else kind or "",
         time_columns=time_columns,
         time_format=time_format or "",
         zone=zone or "",
+        zone_column=zone_column or "",
+        repeated_hour=repeated_hour or "",
+        drops_invalid_rows=drops_invalid_rows,
+        multiline=multiline,
+        records=records or "",
         date_order=date_order or "",
         decimal="," if decimal == "comma" else "." if decimal else "",
         missing_values=tuple(value for value in missing_values if value != "none") if missing_values else None,
@@ -266,11 +290,25 @@ def draft(
         else _draft_for_history(file, replace(corrections, value_columns=kept_columns or None), history, url, access)
     )
     if isinstance(drafted, MappingDraft) and not drafted.value_columns:
-        raise click.ClickException(f"{file}: {drafted.failure} with --column")
+        other_tables = "".join(f", or {doubt.describe()}" for doubt in drafted.doubts if doubt.subject == TABLE_SUBJECT)
+        raise click.ClickException(f"{file}: {drafted.failure} with --column{other_tables}")
     if out is None:
         _print_draft(drafted, file)
     else:
         _save_draft(drafted, file, out, spark, force=force)
+
+
+def _check_files(file: Path, out: Path | None, sheets: tuple[str, ...], records: str | None, *, force: bool) -> None:
+    """Raise a `click.ClickException` if the options do not fit the kind of file, or `out` must not be written."""
+    if records and not detect_record_format(file):
+        raise click.UsageError(f"--records needs JSON, and {file} is none")
+    if sheets and file.is_file() and not has_packed_suffix(file.name) and not zipfile.is_zipfile(file):
+        raise click.UsageError(f"--sheet needs a workbook, and {file} is none")
+    if out is not None and out.exists():
+        if _is_data_file(out, file):
+            raise click.ClickException(f"{out} already exists, and has the data: name a new file")
+        if not force:
+            raise click.ClickException(f"{out} already exists: name a new file, or replace it with --force")
 
 
 def _draft_for_history(
@@ -326,6 +364,13 @@ def _list_likely_causes(drafted: Draft) -> list[str]:
     notes = []
     if drafted.key.times is not None and drafted.key.times.has_unknown_format:
         notes.append("the format of the time was not recognized: give it with --time-format")
+    if drafted.separating_columns:
+        columns = [
+            *(drafted.column_names[index] for index in drafted.key.roles.sensor_columns),
+            *drafted.separating_columns,
+        ]
+        options = shlex.join(word for name in columns for word in ("--sensor-column", name))
+        notes.append(f"if the rows are of different sensors or places, draft with {options}")
     if drafted.header_line > 1:
         notes.append(
             f"line {drafted.header_line} was used as the header, so the lines above it are not read. If that is "

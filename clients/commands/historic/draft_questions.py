@@ -23,6 +23,8 @@ from triplewire.clients.historic.short_mapping.draft_doubts import (
     HEADER_SUBJECT,
     READING_ROLES,
     ROLES_SUBJECT,
+    TABLE_SUBJECT,
+    ZONE_COLUMN_SUBJECT,
     ZONE_SUBJECT,
     Doubt,
 )
@@ -69,6 +71,8 @@ def draft_with_choices(file: Path, corrections: DraftCorrections, kept_columns: 
         click.Abort: The user has not answered.
     """
     drafted = _draft(file, corrections)
+    if is_interactive():  # All else depends on the sheet or the list.
+        drafted, corrections = _settle_doubts(file, drafted, corrections, [TABLE_SUBJECT])
     has_chosen_readings = kept_columns and corrections.sensor_columns
     is_plainly_readings = isinstance(drafted, MappingDraft) and (has_chosen_readings or not drafted.may_list_things)
     if not corrections.kind and not is_plainly_readings:
@@ -80,7 +84,9 @@ def draft_with_choices(file: Path, corrections: DraftCorrections, kept_columns: 
     # Each answer can change the guesses that the later questions offer. These two even change the columns' names.
     drafted, corrections = _settle_doubts(file, drafted, corrections, [ENCODING_SUBJECT, HEADER_SUBJECT])
     # The readings that are shown with the roles should have the right times.
-    drafted, corrections = _settle_doubts(file, drafted, corrections, [ZONE_SUBJECT, DATE_ORDER_SUBJECT])
+    drafted, corrections = _settle_doubts(
+        file, drafted, corrections, [ZONE_COLUMN_SUBJECT, ZONE_SUBJECT, DATE_ORDER_SUBJECT]
+    )
     drafted, corrections = _settle_doubts(file, drafted, corrections, [ROLES_SUBJECT])
     if isinstance(drafted, RegisterDraft):
         if corrections.sensor_columns is None:
@@ -173,7 +179,7 @@ def _settle_doubts(
 def _ask_for_answer(doubt: Doubt) -> Mapping[str, Any]:
     """Return the corrections that the user chooses. There is no default, because a wrong answer looks plausible."""
     if doubt.subject == ZONE_SUBJECT:
-        question = "The file states no time zone. In which is its clock, such as Europe/Berlin, UTC or +01:00?"
+        question = "In which time zone is the file's clock, such as Europe/Berlin, UTC or +01:00?"
         return {"zone": _prompt(question, type=ZoneParam())}
     _print(f"{doubt.question[0].upper()}{doubt.question[1:]}:")
     for number, answer in enumerate(doubt.answers, start=1):

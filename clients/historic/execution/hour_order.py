@@ -25,6 +25,11 @@ from triplewire.clients.historic.plan import (
 
 from .time_patterns import UNIT_EXPONENT_BY_EPOCH_FORMAT
 
+REPEATED_HOUR_ANSWERS: Final = (
+    ' in summer time, or an hour later in winter time. Write repeated_hour = "first" or "second" under [time], as '
+    "--repeated-hour does in a draft, or a fixed offset as `zone` if the clock never changes"
+)
+"""The end of the doubt about such a time. The web interface offers its own answers in place of this text."""
 _MICROSECONDS_PER_HOUR: Final = 3_600_000_000
 _HOUR_PATTERN_LETTERS: Final = frozenset("HhKk")
 _DST_SEARCH_FIRST_DAY: Final = date(1970, 1, 1).toordinal()
@@ -84,9 +89,7 @@ def describe_ambiguous_rows(rows: Sequence[DaylightSavingTransitionRow], file_na
     count_phrase = "1 time is" if len(rows) == 1 else f"{len(rows):,} times are"
     return (
         f"{count_phrase} in the hour that repeats when daylight saving time ends, and the row order does not "
-        f"show which occurrence is meant: {wall_time:%Y-%m-%d %H:%M} in {file_name} can be in summer time, or an hour "
-        'later in winter time. Write repeated_hour = "first" or "second" under [time], or a fixed offset as `zone` if '
-        "the clock never changes"
+        f"show which occurrence is meant: {wall_time:%Y-%m-%d %H:%M} in {file_name} can be{REPEATED_HOUR_ANSWERS}"
     )
 
 

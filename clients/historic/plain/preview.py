@@ -13,7 +13,12 @@ from typing import Final, NamedTuple
 from urllib.parse import unquote
 
 from triplewire.broker.values.ids import PADDING
-from triplewire.clients.historic.conflicts import ValueConflicts, find_separating_columns, select_conflicting_groups
+from triplewire.clients.historic.conflicts import (
+    ValueConflicts,
+    find_separating_columns,
+    recurs_in_turn,
+    select_conflicting_groups,
+)
 from triplewire.clients.historic.doubts import find_result_doubts
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.execution.pattern_warnings import describe_doubtful_patterns
@@ -222,18 +227,19 @@ def _find_conflicts(
         for reference in list_field_references(rule.object.expression)
     }
     records = [flatten_record(row.cells) | {(FILE_NAME_FIELD,): row.cells.get(FILE_NAME_FIELD)} for row in rows]
-    paths = dict.fromkeys(path for record in records for path in record if path not in value_columns)
-    columns = {
-        path[0] if len(path) == 1 and isinstance(path[0], str) else format_column_name(path, source.format): [
-            format_cell(record.get(path)) for record in records
-        ]
-        for path in paths
-    }
+    indexes = {index for group in groups.values() for index, _ in group}
+    columns = {}
+    for path in dict.fromkeys(path for record in records for path in record):
+        cells = [format_cell(record.get(path)) for record in records]
+        # A column of values separates its own conflicts, but one of several can be a depth.
+        is_depth = len(value_columns) > 1 and path in value_columns and recurs_in_turn(cells)
+        may_be_name = path not in value_columns and not _are_readings_or_row_numbers(cells)
+        # A column of remarks has empty cells, which cannot name a sensor.
+        if (is_depth or may_be_name) and all(cells[index].strip() for index in indexes):
+            is_plain = len(path) == 1 and isinstance(path[0], str)
+            columns[str(path[0]) if is_plain else format_column_name(path, source.format)] = cells
     # Names that recur come first, and numbers last: InfluxDB numbers its series, but also names them.
-    candidates = sorted(
-        (name for name, cells in columns.items() if not _are_readings_or_row_numbers(cells)),
-        key=lambda name: ("".join(columns[name]).isdigit(), len(set(columns[name]))),
-    )
+    candidates = sorted(columns, key=lambda name: ("".join(columns[name]).isdigit(), len(set(columns[name]))))
     separating, _ = find_separating_columns(list(groups.values()), {name: columns[name] for name in candidates})
     (example, *_), group = min(groups.items(), key=lambda item: rows[item[1][0][0]].file != rows[item[1][-1][0]].file)
     files = tuple(source.origins.find_short_name(rows[index].file) for index, _ in (group[0], group[-1]))

@@ -64,9 +64,12 @@ class DraftCorrections:
         multiline: Whether quoted cells may have line breaks.
         first_year: The earliest year that a two-digit year can mean.
         decimal: The decimal mark of numbers such as 1.012, in which the other mark separates thousands.
-        missing_values: The numbers and words that mean "no value" in all columns. All other numbers are readings.
-        is_code_missing: For each number that the draft suspects, whether it means "no value" where it is suspected.
-        drops_invalid_rows: Whether to leave out the rows that have a negative flag of validity.
+        missing_values: The numbers and words that mean "no value" in all columns. All others are readings.
+        is_code_missing: For each number or word that the draft suspects, whether it means "no value" there.
+        drops_invalid_rows: Whether to leave out the rows with a negative flag of validity, or a register's row of sums.
+        records: The JSONPath of the list to read, if a JSON file has several.
+        zone_column: The column that has the zone of each time.
+        repeated_hour: Which occurrence a time in the hour that repeats in autumn means, if the rows do not tell.
     """
 
     time_columns: tuple[str, ...] = ()
@@ -99,6 +102,9 @@ class DraftCorrections:
     quantity_columns: tuple[str, ...] | None = None
     unit_columns: tuple[str, ...] | None = None
     asks_roles: bool = False
+    records: str = ""
+    zone_column: str = ""
+    repeated_hour: Literal["", "first", "second"] = ""
 
     @property
     def named_columns(self) -> tuple[str, ...]:

@@ -3,7 +3,7 @@
 An order is *proved* if the header states it, if only that order gives existing dates, if only that order lets the rows
 run on through midnight, or if only that order sorts the rows, and they are not merely sorted as texts.
 No locale combines semicolons or decimal commas with dates such as 05.01.2026 that have the month first. That
-convention settles only what the rows leave open. If the rows contradict it, the order is a doubt.
+convention settles only what the rows leave open. For dates with points, the rows never prove that the month is first.
 """
 
 from __future__ import annotations
@@ -53,11 +53,11 @@ def settle_date_order(
     stated = _ORDER_IN_HEADER_REGEX.search(header)
     if stated and (order := "".join(stated.groups()).lower()) in orders:
         return DateOrder(order)
-    is_day_first_by_convention = has_points and seems_european and "dmy" in orders
+    may_be_day_first = has_points and "dmy" in orders
     orders = [order for order in orders if _runs_through_midnight(days[order], hours_by_date)] or orders
     if not _is_sorted(list(hours_by_date)):
         orders = [order for order in orders if _is_sorted(list(days[order].values()))] or orders
-    if is_day_first_by_convention and "dmy" in orders and "mdy" in orders:
+    if has_points and seems_european and "dmy" in orders and "mdy" in orders:
         orders.remove("mdy")
     # 01.02. and 01.03. are more often monthly readings than days in January.
     is_monthly = has_points and not seems_american and len({text.partition(".")[0] for text in hours_by_date}) == 1
@@ -65,7 +65,7 @@ def settle_date_order(
     other = {"dmy": "mdy", "mdy": "dmy"}.get(best)
     if other is not None and days[other].keys() - days[best].keys():
         rivals.append(other)  # The file mixes both orders.
-    elif is_day_first_by_convention and best == "mdy":
+    elif may_be_day_first and best == "mdy":
         rivals.append("dmy")
     return DateOrder(best, _build_doubt({order: days[order] for order in (best, *rivals)}))
 

@@ -4,7 +4,7 @@ A doubt has its answers as data, so that the mapping's marker, the terminal and 
 
 A file settles these questions by itself:
 
-- The zone, by a zone in the header of the times, in a column, or as an offset above the table.
+- The zone, by a zone in the header of the times, or as an offset above the only table.
 - The order in a date, as `date_order.py` describes.
 - The decimal mark in `1.012`, by another number such as `21,5`. In a comma-separated file, a point is the decimal mark,
   unless the column also has whole numbers such as `998`.
@@ -25,6 +25,8 @@ DATE_ORDER_SUBJECT: Final = "date order"
 ENCODING_SUBJECT: Final = "encoding"
 HEADER_SUBJECT: Final = "header"
 ROLES_SUBJECT: Final = "roles"
+TABLE_SUBJECT: Final = "table"  # Which sheet or list is read.
+ZONE_COLUMN_SUBJECT: Final = "zone column"
 ZONE_SUBJECT: Final = "zone"  # The answers are only examples.
 READING_ROLES: Final = ("time", "sensor", "quantity", "value", "unit", "ignored")
 """The roles of a column of readings. `DraftCorrections` has a field `ROLE_columns` for each."""

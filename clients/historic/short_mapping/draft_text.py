@@ -15,11 +15,11 @@ from triplewire.clients.historic.errors import MappingError
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping, may_select_by_position
 from triplewire.clients.historic.sources.csv_text import WINDOWS_1252
 from triplewire.clients.historic.sources.header_check import read_decisive_labels
-from triplewire.clients.historic.sources.spreadsheets import list_filled_sheets
+from triplewire.clients.historic.sources.spreadsheets import ALL_SHEETS, list_filled_sheets
 
 from .cell_kinds import has_time_cell
 from .corrections import DraftCorrections
-from .draft_doubts import ENCODING_SUBJECT, Answer, Doubt, DoubtMarker, DraftLine
+from .draft_doubts import ENCODING_SUBJECT, TABLE_SUBJECT, Answer, Doubt, DoubtMarker, DraftLine
 from .id_columns import has_iris
 from .mapping_file import find_format_by_suffix, parse_toml_mapping
 from .record_sample import RecordSample
@@ -59,18 +59,20 @@ def format_placeholder(column_name: str) -> str:
 
 def draft_source_section(sheet: CsvSample, path: Path, corrections: DraftCorrections, marker: DoubtMarker) -> list[str]:
     """Draft the `[source]` table that reads the file of a sample."""
-    if isinstance(sheet, RecordSample):
-        return _draft_record_source_section(sheet, path, corrections, marker)
-    chosen_sheets = corrections.sheets
     lines = ["[source]", f"path = {to_toml_string(path.name)}"]
-    if find_format_by_suffix(path.name) != "csv":
-        lines.append('format = "csv"')
-    if chosen_sheets:
-        names = ", ".join(map(to_toml_string, chosen_sheets))
-        lines.append(f"sheet = [{names}]" if len(chosen_sheets) > 1 else f"sheet = {names}")
+    # The format is stated unless the suffix does that, because the mapping may be saved elsewhere.
+    format_ = sheet.source.format if isinstance(sheet, RecordSample) else "csv"
+    if find_format_by_suffix(path.name) != format_:
+        lines.append(f"format = {to_toml_string(format_)}")
+    if isinstance(sheet, RecordSample):
+        return lines + _draft_record_settings(sheet, corrections, marker)
+    if corrections.sheets:
+        names = ", ".join(map(to_toml_string, corrections.sheets))
+        lines.append(f"sheet = [{names}]" if len(corrections.sheets) > 1 else f"sheet = {names}")
     elif len(titles := list_filled_sheets(path)) > 1:
-        names = ", ".join(map(repr, titles))
-        lines[-1] = mark_guess(lines[-1], f"without `sheet`, only the first visible sheet of {names} is read")
+        meanings = {title: f"the sheet {title!r}" for title in titles} | {ALL_SHEETS: "all visible sheets"}
+        answers = tuple(Answer(meaning, {"sheets": (name,)}, ("--sheet", name)) for name, meaning in meanings.items())
+        lines[1] = marker.mark(lines[1], Doubt(TABLE_SUBJECT, "the data to import can be in", answers))
     if sheet.delimiter != ",":
         lines.append(f"delimiter = {to_toml_string(sheet.delimiter)}")
     if corrections.multiline or (corrections.multiline is None and sheet.has_line_breaks_in_cells):
@@ -95,11 +97,25 @@ def _doubt_line_breaks(sheet: CsvSample) -> Doubt | None:
         cells = line.split(sheet.delimiter)
         if len(cells) > 1 and has_time_cell(cells):
             answers = (
-                Answer("a part of a quoted cell", {"multiline": True}),
-                Answer("a row below a missing quote", {"multiline": False}),
+                Answer("a part of a quoted cell", {"multiline": True}, ("--multiline",)),
+                Answer("a row below a missing quote", {"multiline": False}, ("--no-multiline",)),
             )
             return Doubt("line breaks", f"the line {line.strip()!r:.60} can be", answers)
     return None
+
+
+def draft_dropped_rows(
+    column: str, values: Sequence[str], meaning: str, corrections: DraftCorrections, marker: DoubtMarker
+) -> list[str]:
+    """Draft `drop` for the rows with some values in TOML. Until the user has said what such a row is, it is a doubt."""
+    setting = f"drop = {{ {to_toml_string(column)} = [{', '.join(values)}] }}"
+    if corrections.drops_invalid_rows is not None:
+        return [setting] if corrections.drops_invalid_rows else []
+    answers = (
+        Answer(meaning, {"drops_invalid_rows": True}, ("--drop-flagged",)),
+        Answer("a row to import", {"drops_invalid_rows": False}, ("--keep-flagged",)),
+    )
+    return [marker.mark(setting, Doubt("validity", f"a row with {values[0]} in {column!r} can be", answers))]
 
 
 def _draft_csv_encoding(sheet: CsvSample, corrections: DraftCorrections, marker: DoubtMarker) -> list[str]:
@@ -154,18 +170,19 @@ def add_header_check(text: str, sheet: CsvSample, path: Path) -> str:
     return re.sub(r"(?m)^\[source\]\n.*\n", lambda start: f"{start[0]}{line}\n", text, count=1)
 
 
-def _draft_record_source_section(
-    sheet: RecordSample, path: Path, corrections: DraftCorrections, marker: DoubtMarker
-) -> list[str]:
-    """Draft `[source]`. It states the format unless the suffix does, because the mapping may be saved elsewhere."""
-    source = sheet.source
-    lines = ["[source]", f"path = {to_toml_string(path.name)}"]
-    if find_format_by_suffix(path.name) != source.format:
-        lines.append(f"format = {to_toml_string(source.format)}")
-    if source.iterator:
-        lines.append(mark_guess(f"iterator = {to_toml_string(source.iterator)}", sheet.records.remark))
-    if source.each:
-        lines.append(mark_guess(f"each = {to_toml_string(source.each)}", "this list has records with their own times"))
+def _draft_record_settings(sheet: RecordSample, corrections: DraftCorrections, marker: DoubtMarker) -> list[str]:
+    """Draft the keys of `[source]` for JSON and Parquet. The choice among several lists with times is a doubt."""
+    source, paths = sheet.source, sheet.records.choices
+    answers = tuple(Answer(path, {"records": path}, ("--records", path)) for path in paths)
+    is_open = len(paths) > 1 and not corrections.records
+    doubt = Doubt(TABLE_SUBJECT, "the file has several lists, and the one to import can be", answers)
+    lines = [
+        marker.mark(f"{key} = {to_toml_string(path)}", doubt if is_open else None)
+        for key, path in (("iterator", source.iterator), ("each", source.each))
+        if path
+    ]
+    if sheet.records.remark:
+        lines.append(f"# guess: {sheet.records.remark}")
     if sheet.upload_fields:
         lines.append(f"# left out, as they describe a whole upload: {', '.join(map(repr, sheet.upload_fields))}")
     if source.encoding != "UTF-8":

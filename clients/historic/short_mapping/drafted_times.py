@@ -11,6 +11,7 @@ from typing import Final
 from zoneinfo import available_timezones
 
 from triplewire.broker.values.times import normalize_spaces
+from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.execution.time_patterns import (
     ISO_TIME_PATTERN,
     ISO_VARIANT_REPLACEMENTS,
@@ -59,7 +60,7 @@ _DIGITS_ONLY_DATE_REGEX: Final = re.compile(
     r"(?:18|19|20)\d\d(?:0[1-9]|1[0-2])(?:[0-2]\d|3[01])(?:(?:[01]\d|2[0-4])\d*)?"
 )
 _UNIX_TIME_HEADER_REGEX: Final = re.compile(
-    r"(?i)(?:unix[ _]?)?(?:time(?:[ _]?stamp)?|date(?:[ _]?time)?|epoch|ts|dt|t)"
+    r"(?i)\b(?:unix[ _]?)?(?:time(?:[ _]?stamp)?|date(?:[ _]?time)?|epoch|ts|dt|t)\b"
 )
 _FORMAT_BY_TEXT_PATTERN: Final = {
     r"[0-9]{8}:[0-9]{4}": "yyyyMMdd:HHmm",
@@ -109,8 +110,6 @@ class DetectedTimeColumns:
     format: str
     values_include_time_zone: bool = False
     zone: str = ""
-    format_guess: str = ""
-    """Why the format is only a guess, or an empty string."""
     zone_column: int | None = None
     zone_names: tuple[tuple[str, str], ...] = ()
     """Each value of the zone column with its zone, which is empty if the value is unknown."""
@@ -169,7 +168,12 @@ def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
         candidates.append(date_parts)
     if 0 in dates or (date_parts is not None and 0 in date_parts.indexes):
         candidates.sort(key=lambda times: 0 not in times.indexes)  # Other times are details, such as that of a maximum.
-    return candidates
+    return sorted(candidates, key=lambda times: may_have_other_epoch(times, names[times.indexes[0]]))
+
+
+def may_have_other_epoch(times: DetectedTimeColumns, name: str) -> bool:
+    """Return whether only their size suggests that numbers are Unix times. Some loggers count from 1990 or 2000."""
+    return times.format.startswith("epoch") and not _UNIX_TIME_HEADER_REGEX.search(name.replace("_", " "))
 
 
 def _read_cells(sheet: CsvSample, index: int) -> list[str]:
@@ -218,11 +222,7 @@ def complete_time_columns(
     if corrections.time_format:
         has_zone = corrections.time_format.startswith("epoch") or "X" in corrections.time_format
         times = replace(
-            times,
-            format=corrections.time_format,
-            format_guess="",
-            values_include_time_zone=has_zone,
-            has_unknown_format=False,
+            times, format=corrections.time_format, values_include_time_zone=has_zone, has_unknown_format=False
         )
     else:
         times = _add_date_order(times, sheet, corrections.date_order)
@@ -231,7 +231,11 @@ def complete_time_columns(
     times = _add_midnight_format(times, sheet)
     if corrections.zone:
         return replace(times, zone=corrections.zone)
-    return _add_zone_column(times, sheet) or _add_detected_time_zone(times, sheet)
+    if not corrections.zone_column:
+        return _add_zone_column(times, sheet, range(len(sheet.column_names))) or _add_detected_time_zone(times, sheet)
+    if chosen := _add_zone_column(times, sheet, sheet.find_columns([corrections.zone_column])):
+        return chosen
+    raise SourceError(f"the column {corrections.zone_column!r} has no time zones, or the header of the times has one")
 
 
 def _add_midnight_format(times: DetectedTimeColumns, sheet: CsvSample) -> DetectedTimeColumns:
@@ -265,8 +269,7 @@ def _detect_date_field_columns(names: Sequence[str], columns: Sequence[Sequence[
     time_format = " ".join(parts)
     if all(len(cell) == 2 for cell in columns[parts["yyyy"]]):
         time_format = time_format.replace("yyyy", "yy")
-    doubt = "" if "d" in parts else "no column of days was found, so each row gets the first of its month"
-    return DetectedTimeColumns(tuple(parts.values()), time_format, format_guess=doubt)
+    return DetectedTimeColumns(tuple(parts.values()), time_format)
 
 
 def _detect_date_format(times: DetectedTimeColumns, cells: Sequence[str]) -> str:
@@ -326,13 +329,7 @@ def _detect_column_time_format(index: int, cells: Sequence[str], name: str = "")
         return DetectedTimeColumns(
             (index,), "", values_include_time_zone=has_zone and any(":" in cell for cell in cells)
         )
-    is_epoch = time_format.startswith("epoch")
-    return DetectedTimeColumns(
-        (index,),
-        time_format,
-        is_epoch or "X" in time_format,
-        format_guess="the numbers have the size of Unix times" if is_epoch else "",
-    )
+    return DetectedTimeColumns((index,), time_format, time_format.startswith("epoch") or "X" in time_format)
 
 
 def _detect_early_epoch_format(text: str) -> str | None:
@@ -424,11 +421,14 @@ def _add_date_order(times: DetectedTimeColumns, sheet: CsvSample, chosen_order: 
     return replace(times, format=date_format + time_of_day, order_doubt=order.doubt, date_order=order.fields)
 
 
-def _add_zone_column(times: DetectedTimeColumns, sheet: CsvSample) -> DetectedTimeColumns | None:
-    """Return `times` with the column of time zones, or None if there is none or the header has the zone."""
+def _add_zone_column(
+    times: DetectedTimeColumns, sheet: CsvSample, indexes: Sequence[int]
+) -> DetectedTimeColumns | None:
+    """Return `times` with the first of some columns that has time zones, or None if none or the header has one."""
     if any(_parse_time_zone(sheet.column_names[index]) for index in times.indexes):
         return None
-    for index, name in enumerate(sheet.column_names):
+    for index in indexes:
+        name = sheet.column_names[index]
         cells = set(filter(None, sheet.column_cells(index)))
         if index in times.indexes or not cells:
             continue

@@ -8,6 +8,7 @@ import tomllib
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from itertools import filterfalse
 from pathlib import Path
 from typing import Final
 
@@ -29,9 +30,10 @@ from .column_units import (
     guess_unit_from_column_name,
 )
 from .corrections import DraftCorrections
-from .draft_doubts import Answer, Doubt, DoubtMarker
+from .draft_doubts import Doubt, DoubtMarker
 from .draft_text import (
     add_header_check,
+    draft_dropped_rows,
     draft_source_section,
     format_name_from_columns,
     format_placeholder,
@@ -44,7 +46,7 @@ from .header_choice import doubt_header
 from .id_columns import has_id_for_each_row
 from .live_series import LiveSeries
 from .mapping_file import parse_toml_mapping
-from .missing_values import is_missing_value_marker
+from .missing_values import find_words, is_missing_value_marker
 from .number_settings import NumberSettings
 from .plain_tables import doubt_roles
 from .record_sample import RecordSample, open_record_sample
@@ -97,6 +99,8 @@ class MappingDraft:
     """Whether the rows could also be the things of a register."""
     doubts: tuple[Doubt, ...] = ()
     """The questions that the text marks, and that stop an import."""
+    separating_columns: tuple[str, ...] = ()
+    """The columns in which rows differ that the mapping gives the same sensor, property and time."""
 
 
 def draft_mapping(
@@ -123,15 +127,13 @@ def draft_mapping(
     sensor = find_sensor_names(sheet, path, key.roles, corrections)
     marker = DoubtMarker()
     text = add_header_check(_format_draft(sheet, key, sensor, path, corrections, marker=marker), sheet, path)
-    failure = _find_failure(sheet, key, text, path) if value_columns else _NO_VALUES_FAILURE
+    failure = _find_failure(sheet, key)
+    separating_columns: tuple[str, ...] = ()
+    if not failure and key.times and key.has_conflicts:
+        failure, separating_columns = _check_rows(text, path, key.times)
     if failure:
-        text = (
-            "".join(
-                f"# {line}\n"
-                for line in textwrap.wrap(f"FAILED: {failure}", 116, break_long_words=False, break_on_hyphens=False)
-            )
-            + text
-        )
+        lines = textwrap.wrap(f"FAILED: {failure}", 116, break_long_words=False, break_on_hyphens=False)
+        text = "".join(f"# {line}\n" for line in lines) + text
     header_index = sheet.find_header_index(sheet.split_lines(sheet.lines_above_data))
     return MappingDraft(
         text,
@@ -145,6 +147,7 @@ def draft_mapping(
         header_line=0 if header_index is None else header_index + 1,
         may_list_things=key.times is None or has_id_for_each_row(sheet) or _do_names_tell_rows_apart(sheet, key),
         doubts=marker.doubts,
+        separating_columns=separating_columns,
     )
 
 
@@ -184,7 +187,7 @@ def _draft_home_assistant_export(
 def _open_sample(path: Path, corrections: DraftCorrections) -> Iterator[CsvSample]:
     if format_ := detect_record_format(path):
         corrections.check_for_records()
-        with open_record_sample(path, format_, corrections.encoding) as records:
+        with open_record_sample(path, format_, corrections.encoding, corrections.records) as records:
             yield records
         return
     with open_unpacked_files(path, "csv", corrections.sheets) as (_, files):
@@ -199,8 +202,10 @@ def _open_sample(path: Path, corrections: DraftCorrections) -> Iterator[CsvSampl
             yield sheet
 
 
-def _find_failure(sheet: CsvSample, key: RowKey, text: str, path: Path) -> str:
-    """Return why a draft cannot be used as it is, or an empty string."""
+def _find_failure(sheet: CsvSample, key: RowKey) -> str:
+    """Return what the roles of a draft lack, or an empty string."""
+    if not key.roles.value_columns:
+        return _NO_VALUES_FAILURE
     if key.times is None:
         return _NO_TIME_FAILURE
     is_unnamed = not key.roles.sensor_columns and not key.roles.quantity_columns
@@ -209,7 +214,7 @@ def _find_failure(sheet: CsvSample, key: RowKey, text: str, path: Path) -> str:
             f"{sheet.records.lost_names}, and a mapping reads only the fields of a row, so the groups are merged: copy "
             "the name of its group into each row, or change `iterator` to select one group"
         )
-    return _check_rows(text, path, key.times) if key.has_conflicts else ""
+    return ""
 
 
 def _find_entity_columns(sheet: CsvSample, roles: ColumnRoles) -> list[int]:
@@ -242,17 +247,17 @@ def _format_chosen_unit(sheet: CsvSample, roles: ColumnRoles, name: str, correct
     return f"{{ column = {to_toml_string(column)}, names = {{ {', '.join(pairs)} }} }}"
 
 
-def _check_rows(text: str, path: Path, times: DetectedTimeColumns) -> str:
-    """Run a draft whose rows seem to conflict, because its zone may yet separate them. Return the warning, if any."""
+def _check_rows(text: str, path: Path, times: DetectedTimeColumns) -> tuple[str, tuple[str, ...]]:
+    """Run a draft whose rows seem to conflict. Return the warning, if any, and the columns that separate the rows."""
     try:
         preview = preview_files(parse_toml_mapping(tomllib.loads(text), path))
     except (HistoryError, tomllib.TOMLDecodeError) as error:
-        return f"different rows have the same sensor, property and time, and the draft can't be checked: {error}"
+        return f"different rows have the same sensor, property and time, and the draft can't be checked: {error}", ()
     if preview.conflicts is not None:
-        return preview.conflicts.describe()
-    if preview.is_complete or times.zone or times.zone_column is not None:
-        return ""
-    return f"after the first {preview.checked_rows:,} rows, different rows have the same sensor, property and time"
+        return preview.conflicts.describe(), preview.conflicts.separating_columns or ()
+    if preview.is_complete or times.zone or times.zone_column is not None:  # The zone separates the rows.
+        return "", ()
+    return f"after the first {preview.checked_rows:,} rows, different rows have the same sensor, property and time", ()
 
 
 def _format_draft(
@@ -292,10 +297,7 @@ def _format_draft(
     if roles.left_out_columns:
         lines += ["", f"# left out: {', '.join(repr(sheet.column_names[index]) for index in roles.left_out_columns)}"]
     if not sheet.covers_whole_file or len(sheet.files) > 1:
-        lines += [
-            "",
-            (f"# based on the first {len(sheet.all_rows):,} rows: later rows may have other codes for missing values"),
-        ]
+        lines += ["", f"# based on the first {len(sheet.all_rows):,} rows: later rows may have other missing values"]
     return "\n".join(lines) + "\n"
 
 
@@ -332,11 +334,7 @@ def _draft_row_filter(
         flags = sheet.distinct_column_cells(index)
         negative = [flag for flag in flags if re.fullmatch("-[1-9][0-9]*", flag)]
         if name.casefold().startswith("valid") and 0 < len(negative) < len(flags):
-            setting = f"drop = {{ {to_toml_string(name)} = [{', '.join(negative)}] }}"
-            if corrections.drops_invalid_rows is not None:
-                return [setting] if corrections.drops_invalid_rows else []
-            answers = (Answer("invalid", {"drops_invalid_rows": True}), Answer("valid", {"drops_invalid_rows": False}))
-            return [marker.mark(setting, Doubt("validity", f"a row with {negative[0]} in {name!r} can be", answers))]
+            return draft_dropped_rows(name, negative, "an invalid row", corrections, marker)
     return []
 
 
@@ -416,13 +414,13 @@ def _draft_value_settings(
     labeled_sheet = sheet.with_plain_names()
     unit = find_column_unit(labeled_sheet, index)
     suffix = find_unit_suffix(sheet.filled_column_cells(index))
-    lines = []
     cells = sheet.distinct_column_cells(index)
-    if states := find_states(sheet, index, roles.quantity_columns or _find_entity_columns(sheet, roles)):
-        lines.append(mark_guess('datatype = "mixed"', f"values such as {min(states)!r:.60} are readings too"))
-        cells = [cell for cell in cells if cell not in states]
-    elif index in roles.text_value_columns:
-        return [*lines, _draft_text_datatype(cells)]
+    states = find_states(sheet, index, roles.quantity_columns or _find_entity_columns(sheet, roles))
+    if not states and index in roles.text_value_columns:
+        return [_draft_text_datatype(cells)]
+    states.update(filterfalse(settings.means_no_value, find_words(cells)))
+    cells = [cell for cell in cells if cell not in states]
+    lines = [mark_guess('datatype = "mixed"', f"values such as {min(states)!r:.60} are readings too")] if states else []
     lines += _quote_legend(sheet, name)
     if suffix:
         lines.append(f"suffix = {to_toml_string(suffix)}")

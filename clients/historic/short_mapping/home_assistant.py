@@ -181,16 +181,16 @@ def _draft_line(
     *,
     marker: DoubtMarker,
 ) -> str:
-    """Draft the line of an entity. If some of its columns continue live series, the others are left out."""
-    chosen = [column for column in columns if column in matches] or list(columns)
+    """Draft the line of an entity, with a table for each of its columns."""
     tables = []
     doubts: list[str] = []
     factor_doubt = None
-    for column in chosen:
-        values, series = columns[column], matches.get(column)
+    for column, values in columns.items():
+        series = matches.get(column)
         sensor, property_ = _split_name(column) if series is None else series.format_names(base)
         if series is None and matches:
             doubts.append("a new series, because none in the history has a similar name")
+            property_ = "setpoint" if column.name == "temperature" else property_  # not the measured temperature
         settings = {"sensor": to_toml_string(sensor), "property": to_toml_string(property_)}
         if column.name != STATE_COLUMN:
             settings["value"] = to_toml_string(column.name)
@@ -201,8 +201,6 @@ def _draft_line(
         else:
             settings |= _draft_states(values, series, property_, doubts)
         tables.append(f"{{ {', '.join(f'{key} = {text}' for key, text in settings.items())} }}")
-    if omitted := [column.name for column in columns if column not in chosen]:
-        doubts.append(f"{', '.join(map(repr, omitted))} left out")
     text = tables[0] if len(tables) == 1 else f"[{', '.join(tables)}]"
     line = f"{to_toml_string(entity)} = {text}"
     return marker.mark(line, factor_doubt) if factor_doubt else mark_guess(line, "; ".join(dict.fromkeys(doubts)))

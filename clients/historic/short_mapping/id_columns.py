@@ -28,7 +28,7 @@ _SENSOR_HEADER_REGEX: Final = re.compile(
 # Unlike the names above, these can also be the headers of readings.
 _PLACE_HEADER_REGEX: Final = re.compile(
     r"(?i)(?:room|place|area|building|floor|node|probe|logger|channel|point|topic|mac)(?:[ _]?(?:id|name|no))?"
-    r"|(?:sensor|device|location)[ _]?name"
+    r"|(?:sensor|device|location)[ _]?name|ger(?:\u00e4|ae)t|messstelle|raum|standort"
 )
 # `NO` and `ref` can be the headers of readings, but these cannot.
 _PLAIN_ID_HEADER_REGEX: Final = re.compile(r"id \w{3,}.*|.* id|.*stations?(?:id|nummer)")

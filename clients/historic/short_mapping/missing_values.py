@@ -32,7 +32,12 @@ def is_missing_value_marker(cell: str) -> bool:
     return bool(_MISSING_VALUE_TEXT_REGEX.fullmatch(cell))
 
 
-def guess_missing_value_code(cells: Sequence[str]) -> str:
+def find_words(cells: Iterable[str]) -> list[str]:
+    """Return the words in a column of numbers, such as `High` or `ERR`, apart from the known markers."""
+    return sorted({cell for cell in cells if SINGLE_WORD_REGEX.fullmatch(cell) and not is_missing_value_marker(cell)})
+
+
+def _guess_missing_value_code(cells: Sequence[str]) -> str:
     """Return a number such as -200 that may mean "no value": the only negative value, and a multiple of 100.
 
     Else return "".
@@ -47,8 +52,8 @@ def detect_missing_value_codes(columns: Sequence[Sequence[str]]) -> tuple[Decima
 
     A code must be certain in one column or suspected in several. -99 and -100 are too often real values.
     """
-    suspected = Counter(filter(None, map(guess_missing_value_code, columns)))
-    certain = [code for cells in columns for code in find_missing_value_markers(cells)]
+    suspected = Counter(filter(None, map(_guess_missing_value_code, columns)))
+    certain = [code for cells in columns for code in find_missing_value_codes(cells)]
     codes = _parse_numbers((*certain, *(code for code, count in suspected.items() if count > 1)))
     return tuple(code for code in codes if code <= -200)
 
@@ -57,26 +62,18 @@ def _parse_numbers(cells: Iterable[str]) -> list[Decimal]:
     return [number for cell in cells if (number := parse_finite_number(cell.replace(",", "."))) is not None]
 
 
-def find_missing_value_markers(cells: Sequence[str], file_codes: Sequence[Decimal] = ()) -> list[str]:
-    """Find the words and numbers, such as -999, that mean "no value" in a column, and return them as TOML values.
-
-    A number counts only if it is far from all measurements. The result is for the column's `nulls` setting.
+def find_missing_value_codes(cells: Sequence[str], file_codes: Sequence[Decimal] = ()) -> list[str]:
+    """Find the numbers, such as -999, that may mean "no value" in a column, because they are far from all others.
 
     `file_codes` from other columns are included if no measurement is near them, because they may occur later
     in this column.
     """
-    words = {
-        cell
-        for cell in cells
-        if (SINGLE_WORD_REGEX.fullmatch(cell) or SPREADSHEET_ERROR_REGEX.fullmatch(cell))
-        and not is_missing_value_marker(cell)
-    }
     numbers = _parse_numbers(cells)
     codes = {number for number in numbers if _MISSING_VALUE_CODE_REGEX.fullmatch(str(number))}
     readings = [number for number in numbers if number not in codes and number not in file_codes]
     markers = {code for code in codes if _is_far_from_readings(code, readings)}
     markers |= {code for code in file_codes if all(code < 3 * number for number in readings)}
-    return [*(f'"{word}"' for word in sorted(words)), *map(str, sorted(markers))]
+    return list(map(str, sorted(markers)))
 
 
 def _is_far_from_readings(code: Decimal, readings: Sequence[Decimal]) -> bool:
@@ -86,12 +83,13 @@ def _is_far_from_readings(code: Decimal, readings: Sequence[Decimal]) -> bool:
 
 
 def find_extreme_codes(cells: Sequence[str]) -> list[str]:
-    """Return the least and the greatest number of a column, if their digits or their size suggest "no value"."""
+    """Return the least and the greatest number of a column, if their digits, size or sign suggest "no value"."""
     numbers = sorted(set(_parse_numbers(cells)))
     has_range = len(numbers) >= _MIN_NUMBERS_FOR_OUTLIERS
     return [
         str(number)
         for number in dict.fromkeys(numbers[:1] + numbers[-1:])
         if _MISSING_VALUE_CODE_REGEX.fullmatch(str(number))
+        or (number < 0 and _guess_missing_value_code(cells))
         or (has_range and abs(float(number)) > _MIN_OUTLIER_RATIO * max(-float(numbers[1]), float(numbers[-2])))
     ]

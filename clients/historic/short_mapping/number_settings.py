@@ -15,8 +15,8 @@ from triplewire.broker.values.missing import parse_finite_number
 from .cell_kinds import GROUPING_CHARACTERS, NUMBER_REGEX, split_unit_suffix
 from .corrections import DraftCorrections
 from .draft_doubts import Answer, Doubt, DoubtMarker, DraftLine
-from .draft_text import mark_guess, to_toml_string
-from .missing_values import find_extreme_codes, find_missing_value_markers, guess_missing_value_code
+from .draft_text import to_toml_string
+from .missing_values import SPREADSHEET_ERROR_REGEX, find_extreme_codes, find_missing_value_codes, find_words
 from .record_sample import RecordSample
 from .sheet import CsvSample
 
@@ -68,11 +68,13 @@ class NumberSettings:
             grouping = DraftLine(f"grouping = {json.dumps(groupings.most_common(1)[0][0])}")
             return [DraftLine('decimal = ","'), grouping] if has_commas else [grouping]
         if len(marks) > 1:
-            decimal = "," if marks[","] >= marks["."] else "."
-            other = next(
-                number for number in numbers if _find_proved_decimal_mark(number) == _OTHER_DECIMAL_MARK[decimal]
+            decimal = self._corrections.decimal or ("," if marks[","] >= marks["."] else ".")
+            answers = tuple(
+                _choose_decimal(mark, f"the {marks[mark]:,} numbers with a decimal {_DECIMAL_MARK_NAMES[mark]}")
+                for mark in (decimal, _OTHER_DECIMAL_MARK[decimal])
             )
-            return [DraftLine(f'decimal = "{decimal}"', f"most numbers have it, and {other} is rejected")]
+            doubt = Doubt("decimal mark", "a column has both decimal marks, so the import can read only", answers)
+            return [self._marker.build_line(f'decimal = "{decimal}"', None if self._corrections.decimal else doubt)]
         if marks or not ambiguous:
             return list(map(DraftLine, _format_separators("".join(marks) or ".", numbers)))
         if decimal := self._find_decimal(numbers, ambiguous):
@@ -80,11 +82,10 @@ class NumberSettings:
         example = ambiguous[0]
         decimal = "." if self._sheet.delimiter == "," else example[-4]
         answers = tuple(
-            Answer(
+            _choose_decimal(
+                mark,
                 f"{example.replace(_OTHER_DECIMAL_MARK[mark], '').replace(',', '.')}, "
                 f"with a decimal {_DECIMAL_MARK_NAMES[mark]}",
-                {"decimal": mark},
-                ("--decimal", _DECIMAL_MARK_NAMES[mark]),
             )
             for mark in (decimal, _OTHER_DECIMAL_MARK[decimal])
         )
@@ -110,42 +111,32 @@ class NumberSettings:
         has_commas = any("," in number for number in self._numbers_with_separators)
         return "." if self._sheet.delimiter == "," and not has_commas and 3 not in digit_counts else ""
 
+    def means_no_value(self, code: str) -> bool:
+        """Return whether a suspected word or number means "no value". The draft assumes so until the user has said."""
+        stated = self._corrections.missing_values
+        return self._corrections.is_code_missing.get(code, True) if stated is None else code in stated
+
     def draft_missing_values(self, cells: Sequence[str], file_codes: Sequence[Decimal]) -> list[str]:
-        """Draft `nulls`. A number that looks like a code is a doubt, unless the file or the user says what it means."""
-        corrections = self._corrections
-        suspects = find_missing_value_markers(cells, file_codes)
-        words = [code for code in suspects if code.startswith('"')]
-        if corrections.missing_values is not None:
-            stated = (
-                to_toml_string(text) if (number := parse_finite_number(text)) is None else str(number)
-                for text in corrections.missing_values
-            )
-            codes = list(dict.fromkeys((*words, *stated)))
-            return [f"nulls = [{', '.join(codes)}]"] if codes else []
-        codes = [code for code in suspects if corrections.is_code_missing.get(code, True)]
-        lines = []
-        if codes:
-            setting = f"nulls = [{', '.join(codes)}]"
-            numbers = {parse_finite_number(cell.replace(",", ".")) for cell in cells}
-            open_codes = [code for code in codes if code in words or not self._is_explained(code)]
-            doubts = [self._doubt_code(code) for code in open_codes if code not in words and Decimal(code) in numbers]
-            reason = "these look like codes for missing values" if open_codes else ""
-            lines.append(self._marker.mark(setting, *doubts) if doubts else mark_guess(setting, reason))
-        lines += [
+        """Draft `nulls`. A word, or a number that looks like a code, is a doubt unless its meaning is stated."""
+        stated = self._corrections.missing_values
+        suspects = [*find_words(cells), *find_missing_value_codes(cells, file_codes)]
+        codes = list(filter(self.means_no_value, suspects)) if stated is None else stated
+        doubts = [self._doubt_code(code) for code in codes if stated is None and not self._is_explained(code)]
+        values = dict.fromkeys(
+            to_toml_string(text) if (number := parse_finite_number(text)) is None else str(number)
+            for text in (*sorted(filter(SPREADSHEET_ERROR_REGEX.fullmatch, cells)), *codes)
+        )
+        lines = [self._marker.mark(f"nulls = [{', '.join(values)}]", *doubts)] if values else []
+        return lines + [
             f"# guess: {extreme} is a reading; add it to `nulls` if it means no value"
             for extreme in find_extreme_codes(cells)
-            if extreme not in suspects
+            if extreme not in suspects and stated is None
         ]
-        if (code := guess_missing_value_code(cells)) and code not in suspects:
-            lines.append(
-                f"# nulls = [{', '.join([*codes, code])}], if {code} means no value: it is the only negative number"
-            )
-        return lines
 
     def _is_explained(self, code: str) -> bool:
-        """Return whether the user has said what a code means, or the file names that code above its table."""
+        """Return whether the user has said what a code means, or the file names that number above its table."""
         texts = re.findall(r"-?[0-9]+(?:\.[0-9]+)?", " ".join(self._sheet.lines_above_data))
-        return code in self._corrections.is_code_missing or Decimal(code) in map(Decimal, texts)
+        return code in self._corrections.is_code_missing or parse_finite_number(code) in map(Decimal, texts)
 
     def _doubt_code(self, code: str) -> Doubt:
         answered = self._corrections.is_code_missing
@@ -153,7 +144,13 @@ class NumberSettings:
             Answer("a code for a missing value", {"is_code_missing": {**answered, code: True}}, (f"--missing={code}",)),
             Answer("a reading", {"is_code_missing": {**answered, code: False}}, ("--missing=none",)),
         )
-        return Doubt(f"missing value {Decimal(code).normalize():f}", f"the value {code} can be", answers)
+        number = parse_finite_number(code)
+        name = repr(code) if number is None else f"{number.normalize():f}"
+        return Doubt(f"missing value {name}", f"the value {name} can be", answers)
+
+
+def _choose_decimal(mark: str, meaning: str) -> Answer:
+    return Answer(meaning, {"decimal": mark}, ("--decimal", _DECIMAL_MARK_NAMES[mark]))
 
 
 def _find_proved_decimal_mark(number: str) -> str:

@@ -15,13 +15,14 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from triplewire.clients.historic.plan import FILE_NAME_FIELD, TITLE_FIELD
+from triplewire.clients.historic.conflicts import recurs_in_turn
+from triplewire.clients.historic.plan import FILE_NAME_FIELD, TITLE_FIELD, TimeFormat
 
 from .cell_kinds import NUMBER_REGEX
 from .column_units import find_column_unit
 from .corrections import DraftCorrections
 from .draft_doubts import ROLES_SUBJECT, Answer, Doubt, ProposedColumn
-from .drafted_times import has_only_dates
+from .drafted_times import detect_format_of_columns, has_only_dates, may_have_other_epoch
 from .id_columns import (
     find_iri_column,
     is_device_header,
@@ -36,12 +37,17 @@ from .roles import QUANTITY_HEADER_REGEX, VALUE_HEADER_REGEX, count_distinct_row
 from .row_keys import RowKey, list_value_named_columns
 from .sensor_names import SensorNames
 from .sheet import CsvSample
+from .time_settings import find_time_example, read_time
 
 _TIME_FIELD_HEADER_REGEX: Final = re.compile(
     r"ms|msecs?|(?:milli|micro|nano) ?sec\w*|millis|nanos|secs?|seconds?|minutes?|hours?|doy"
     r"|(?:.* )?(?:time|date|datetime|timestamp|epoch|ts)(?: .*)?"
 )
 _ATTRIBUTE_HEADER_REGEX: Final = re.compile(r"(?i)type|kind|field|property")
+_QUANTITY_NAME_REGEX: Final = re.compile(
+    r"(?:.* )?(?:te?mp|temperatur\w*|rh|hum|humid\w*|\w*feuchte\w*|press?|pressure|\w*druck|co2|t?voc|pm ?\d+|no2|o3"
+    r"|ph|lux|light|noise|power|energy|volt\w*|current|batt\w*|level|flow|rain\w*|wind|speed|moisture) ?\d*(?: .*)?"
+)
 _MAX_CODES: Final = 10
 _MIN_ROWS_PER_CODE: Final = 3
 _MAX_QUOTED_NAMES: Final = 8
@@ -67,10 +73,8 @@ class _Table:
         other_times = [index for index in self._key.other_time_columns if index in self._left_out]
         if not times or not self._roles.value_columns:
             yield "no column seems to have values" if times else "no column seems to have the times"
-        if other_times and not corrections.time_columns:
-            yield f"there are also times in {self._quote(other_times)}"
-        if len(times) == 2 and abs(times[0] - times[1]) > 1 and not corrections.time_columns:
-            yield f"{self._quote(times)} may not belong together"
+        if not corrections.time_columns:
+            yield from self._check_times(other_times)
         if corrections.sensor_columns is None:
             yield from self._check_sensor(sensor)
         if corrections.quantity_columns is None:
@@ -85,6 +89,22 @@ class _Table:
         if varying and None in (corrections.value_columns, corrections.sensor_columns):
             yield f"{self._quote(varying)} would be left out, although the rows may differ there"
 
+    def _check_times(self, other_indexes: Sequence[int]) -> Iterator[str]:
+        times = self._key.times
+        if times is None:
+            return
+        if other_indexes:
+            yield f"there are also times in {self._quote(other_indexes)}"
+        if len(times.indexes) == 2 and abs(times.indexes[0] - times.indexes[1]) > 1:
+            yield f"{self._quote(times.indexes)} may not belong together"
+        if len(times.indexes) > 1 and times.format.endswith("y M"):
+            yield "no column seems to have the day, so each row would get the first of its month"
+        for each in (times, *(detect_format_of_columns(self._sheet, (index,)) for index in other_indexes)):
+            if may_have_other_epoch(each, self._labels[each.indexes[0]]) and not self._corrections.time_format:
+                text = find_time_example(self._sheet, each.indexes)
+                if time := read_time(text, TimeFormat((each.format,))):
+                    yield f"{text} in {self._quote(each.indexes)} is {time:%Y-%m-%d %H:%M} UTC if it is a Unix time"
+
     def _check_sensor(self, sensor: SensorNames) -> Iterator[str]:
         columns = self._roles.sensor_columns
         indexes = (*columns, *list_sensor_columns(self._sheet, self._left_out))
@@ -95,6 +115,8 @@ class _Table:
             yield f"the sensor can be named by {' or '.join(candidates)}"
         elif indexes and not (columns and self._surely_names_sensor(columns[0])):
             yield f"{self._quote(indexes)} may or may not name the sensor"
+        elif columns and self._may_name_quantities(columns[0]):
+            yield f"the cells of {self._quote(columns)} may name quantities, and not sensors"
         elif not columns and sensor.has_several_files:
             yield "the files can be of one sensor, or each of another"
         key_indexes = (
@@ -110,6 +132,13 @@ class _Table:
         may_have_readings = not is_id_header(label) and all(map(NUMBER_REGEX.fullmatch, self._cells(index)))
         is_stated = label == TITLE_FIELD or index == find_iri_column(self._sheet)
         return is_stated or (is_device_header(label) and not may_have_readings)
+
+    def _may_name_quantities(self, index: int) -> bool:
+        """Return whether a column has a cell such as `temp`, and nothing else says what the values measure."""
+        is_unsaid = not self._roles.quantity_columns and {*self._roles.value_columns} <= {
+            *list_value_named_columns(self._sheet)
+        }
+        return is_unsaid and any(_QUANTITY_NAME_REGEX.fullmatch(split_header(cell)) for cell in self._cells(index))
 
     def _check_quantity(self) -> Iterator[str]:
         columns, values = self._roles.quantity_columns, self._roles.value_columns
@@ -136,17 +165,22 @@ class _Table:
         elif unnamed and (len(values) > 1 or (self._sheet.lines_above_data and self._corrections.header_line != 0)):
             yield f"the file has no name for {self._quote(unnamed)}"
         elif doubtful := [index for index in values if self._may_be_no_reading(index)]:
-            yield f"the numbers in {self._quote(doubtful)} may be IDs, codes or a part of the time"
+            yield f"the numbers in {self._quote(doubtful)} may be IDs, codes, places or a part of the time"
         elif generic and not self._roles.quantity_columns and (len(values) > 1 or self._left_out):
             yield f"another column may say what {self._quote(generic)} measures"
-        if isinstance(self._sheet, RecordSample) and self._sheet.list_fields:
-            yield f"the lists {_quote_names(self._sheet.list_fields)} are left out"
+        sheet = self._sheet
+        if isinstance(sheet, RecordSample) and (names := sheet.list_fields + sheet.object_fields + sheet.upload_fields):
+            yield f"the fields {_quote_names(names)} are left out"
 
     def _may_be_no_reading(self, index: int) -> bool:
         label, cells, times = self._labels[index], self._cells(index), self._key.times
         if _TIME_FIELD_HEADER_REGEX.fullmatch(split_header(label)):
             return True
-        if len(self._roles.value_columns) < 2 or not all(map(str.isdigit, cells)):
+        if len(self._roles.value_columns) < 2:
+            return False
+        if recurs_in_turn(self._sheet.column_cells(index)):
+            return True
+        if not all(map(str.isdigit, cells)):
             return False
         if is_id_header(label) or is_sensor_or_place_header(label) or label.casefold().startswith("id"):
             return True

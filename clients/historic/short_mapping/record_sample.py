@@ -35,7 +35,7 @@ from triplewire.clients.historic.sources.unpacked import open_source_file, open_
 from .missing_values import is_missing_value_marker
 from .record_search import RecordList, find_records
 from .sheet import CsvSample
-from .upload_search import add_upload_rows, find_upload_path, read_messages_with_lists, select_upload_fields
+from .upload_search import add_upload_rows, find_upload_paths, read_messages_with_lists, select_upload_fields
 
 _FIRST_ROWS: Final = 1000
 _MAX_SAMPLED_VALUES: Final = 300_000
@@ -115,30 +115,34 @@ class RecordSample(CsvSample):
 
 
 @contextmanager
-def open_record_sample(path: Path, format_: str, encoding: str = "") -> Iterator[RecordSample]:
+def open_record_sample(path: Path, format_: str, encoding: str = "", chosen_path: str = "") -> Iterator[RecordSample]:
     """Find the records in a file or a folder, and yield the first of them. The files stay unpacked in the block.
 
-    The `encoding` is detected unless it is given.
+    The `encoding` and the JSONPath of the list of records are detected unless they are given.
 
     Raises:
-        SourceError: A file is invalid, has no records, or has a layout that no mapping can read.
+        SourceError: A file is invalid, lacks the chosen records or any, or has a layout that no mapping can read.
     """
     with open_unpacked_files(path, format_) as (source, files):
-        yield _read_sample(source, files, encoding)
+        yield _read_sample(source, files, encoding, chosen_path)
 
 
-def _read_sample(source: MappingSource, files: Sequence[Path], encoding: str) -> RecordSample:
+def _read_sample(source: MappingSource, files: Sequence[Path], encoding: str, chosen_path: str) -> RecordSample:
     records = RecordList((), 0, has_times=False)
     metadata: tuple[tuple[str, str], ...] = ()
     if source.format != "parquet":
         documents, encoding = _read_first_documents(files, source.format, encoding)
-        records = _choose_records(documents, source.format, files[0])
+        records = _choose_records(documents, source.format, files[0], chosen_path)
         iterator = format_json_path(records.iterator) if source.format == "json" else ""
         source = replace(source, iterator=iterator, encoding=encoding)
         if records.iterator and isinstance(documents[0], dict):
             metadata = tuple((name, value) for name, value in documents[0].items() if isinstance(value, str))
     messages = read_messages_with_lists(files, source.encoding) if source.format == "jsonl" else []
-    list_path = find_upload_path(messages)
+    upload_lists = {format_json_path(path): path for path in find_upload_paths(messages)}
+    records = replace(records, choices=tuple(upload_lists) or records.choices)
+    if chosen_path and chosen_path not in records.choices:
+        raise SourceError(f"{files[0]}: there is no list {chosen_path!r}; the lists are {', '.join(records.choices)}")
+    list_path = upload_lists.get(chosen_path or next(iter(upload_lists), ""))
     if list_path is not None:
         source = replace(source, each=format_json_path(list_path).removeprefix("$."))
     rows: list[dict[JsonPathSegments, Any]] = []
@@ -224,15 +228,13 @@ def _read_text(file: Path, format_: str, stated_encoding: str) -> tuple[str, str
     return text, encoding
 
 
-def _choose_records(documents: list[Any], format_: str, file: Path) -> RecordList:
-    records = find_records(documents)
+def _choose_records(documents: list[Any], format_: str, file: Path, chosen_path: str) -> RecordList:
+    records = find_records(documents, chosen_path)
     if records is None:
         raise SourceError(f"{file}: no records were found: the file has no object with values, and no list of them")
     if records.obstacle:
         raise SourceError(f"{file}: {records.obstacle}")
-    if format_ == "json" or not records.iterator:
-        return records
-    return RecordList((), 0, has_times=False)
+    return records if format_ == "json" else RecordList((), 0, has_times=False)
 
 
 def _build_table(

@@ -40,7 +40,8 @@ class RecordList:
     Attributes:
         obstacle: Why no mapping can read these records, or an empty string.
         lost_names: A description of the names that group the records but that no mapping can read, or an empty string.
-        remark: Which other records or times the document has, or an empty string.
+        remark: Where else the document has times, or an empty string.
+        choices: The paths of the lists among which the user must choose. The draft's own choice comes first.
         index_names: The names that the document gives to the elements, if the records are arrays.
     """
 
@@ -50,11 +51,12 @@ class RecordList:
     obstacle: str = ""
     lost_names: str = ""
     remark: str = ""
+    choices: tuple[str, ...] = ()
     index_names: tuple[str, ...] = ()
 
 
-def find_records(documents: Sequence[Any]) -> RecordList | None:
-    """Return the most plausible records of some similar documents, or None if they have no records."""
+def find_records(documents: Sequence[Any], chosen_path: str = "") -> RecordList | None:
+    """Return the records at `chosen_path` in some similar documents, or else the most plausible ones, or None."""
     candidates = list(_search_values(list(documents), (), len(documents)))
     whole = _rate_records([document for document in documents if _is_record(document)], ())
     if whole is not None:
@@ -64,12 +66,10 @@ def find_records(documents: Sequence[Any]) -> RecordList | None:
     if best is None:
         return None
     others = [
-        format_json_path(other.iterator)
-        for other in candidates
-        if other.has_times and other.iterator != best.iterator[: len(other.iterator)]
+        other for other in candidates if other.has_times and other.iterator != best.iterator[: len(other.iterator)]
     ]
-    if others:
-        return replace(best, remark=f"the records in {_list_names(others)} are left out")
+    by_path = {format_json_path(candidate.iterator): candidate for candidate in (best, *others)}
+    best = replace(by_path.get(chosen_path, best), choices=tuple(by_path))
     if best.iterator and not best.has_times and any(candidate.has_times for candidate in candidates):
         return replace(best, remark="the document has times only outside these rows, where a mapping cannot read them")
     return best

@@ -26,7 +26,7 @@ def open_register_table(path: Path, corrections: DraftCorrections) -> Iterator[C
     """
     if format_ := detect_record_format(path):
         corrections.check_for_records()
-        with open_record_sample(path, format_, corrections.encoding) as records:
+        with open_record_sample(path, format_, corrections.encoding, corrections.records) as records:
             yield records
         return
     with open_unpacked_files(path, "csv", corrections.sheets) as (_, files):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from datetime import UTC
+from datetime import UTC, datetime
 from typing import Final
 from zoneinfo import ZoneInfo
 
@@ -14,8 +14,8 @@ from triplewire.clients.historic.plan import TITLE_FIELD, TimeFormat
 
 from .corrections import DraftCorrections
 from .date_order import choose_first_year
-from .draft_doubts import ZONE_SUBJECT, Answer, Doubt, DoubtMarker, DraftLine
-from .draft_text import format_placeholder, mark_guess, to_toml_string
+from .draft_doubts import ZONE_COLUMN_SUBJECT, ZONE_SUBJECT, Answer, Doubt, DoubtMarker, DraftLine
+from .draft_text import format_placeholder, to_toml_string
 from .drafted_times import DetectedTimeColumns
 from .sheet import CsvSample
 
@@ -27,51 +27,57 @@ def draft_time_section(
 ) -> list[str]:
     """Draft the table `[time]`."""
     if times is None:
-        return [
-            "[time]",
-            (
-                'column = ""  # no column has times in a known format: name it, and remove its [[observation]] if '
-                "it has one"
-            ),
-            '# formats = ["dd.MM.yyyy HH:mm"]',
-            '# zone = "Europe/Berlin"',
-        ]
+        advice = "no column has times in a known format: name it, and remove its [[observation]] if it has one"
+        return ["[time]", f'column = ""  # {advice}', '# formats = ["dd.MM.yyyy HH:mm"]', '# zone = "Europe/Berlin"']
     names = [sheet.column_names[index] for index in times.indexes]
     if len(names) == 1:
         setting = f"column = {to_toml_string(names[0])}"
     else:
         setting = f"template = {to_toml_string(' '.join(map(format_placeholder, names)))}"
     lines = ["[time]", setting]
-    lines += map(DraftLine.format, draft_time_format(times, corrections, marker))
+    lines += map(DraftLine.format, draft_time_format(sheet, times, corrections, marker))
     if times.has_unknown_format:
         lines.append("# guess: the times are in ISO 8601, although no known format fits most of them")
     if times.zone_column is not None:
-        lines.append(_draft_zone_column_setting(sheet.column_names[times.zone_column], times))
+        name = sheet.column_names[times.zone_column]
+        answers = (
+            Answer(f"in the zone in {name!r}", {"zone_column": name}, ("--zone-column", name)),
+            Answer("in UTC", {"zone": "UTC"}, ("--zone", "UTC")),
+        )
+        doubt = Doubt(ZONE_COLUMN_SUBJECT, f"the time {find_time_example(sheet, times.indexes)!r:.60} can be", answers)
+        lines += _draft_zone_column(name, times, marker, None if corrections.zone_column else doubt)
     elif times.zone_key:
-        lines.append(_draft_zone_column_setting(times.zone_key, times))
+        lines += _draft_zone_column(times.zone_key, times, marker, None)
     elif not times.values_include_time_zone:
-        lines.append(draft_constant_zone(sheet, times, marker).format())
+        lines.append(draft_constant_zone(sheet, times, corrections, marker).format())
+    if corrections.repeated_hour:
+        lines.append(f'repeated_hour = "{corrections.repeated_hour}"')
     return lines
 
 
 def draft_time_format(
-    times: DetectedTimeColumns, corrections: DraftCorrections, marker: DoubtMarker, *, is_register: bool = False
+    sheet: CsvSample,
+    times: DetectedTimeColumns,
+    corrections: DraftCorrections,
+    marker: DoubtMarker,
+    *,
+    is_register: bool = False,
 ) -> list[DraftLine]:
     """Draft `formats` and `first_year`, unless the times are in ISO 8601."""
     if not times.format:
         return []
     setting = f"formats = [{', '.join(map(to_toml_string, filter(None, (times.format, times.midnight_format))))}]"
-    if times.order_doubt:
-        lines = [marker.build_line(setting, times.order_doubt)]
-    else:
-        lines = [DraftLine(setting, times.format_guess)]
+    lines = [marker.build_line(setting, times.order_doubt)]
     if times.format.count("y") != 2:
         return lines
     year = corrections.first_year or choose_first_year()
     setting = f"first_year = {year}"
     if corrections.first_year:
         return [*lines, DraftLine(setting)]
-    if not is_register:  # Readings are in the past, but the dates of a register can lie ahead.
+    # Readings are recent, unless they seem to be from the last century. The dates of a register can lie far ahead.
+    texts = (" ".join(row[index].strip() for index in times.indexes) for row in (sheet.all_rows[0], sheet.all_rows[-1]))
+    clocks = (read_time(text, TimeFormat((times.format,), first_year=year)) for text in texts)
+    if not is_register and all(clock.year >= 2000 for clock in clocks if clock):
         return [*lines, DraftLine(setting, f"the two-digit years are between {year} and {year + 99}")]
     answers = tuple(
         Answer(f"from {first} to {first + 99}", {"first_year": first}, ("--first-year", str(first)))
@@ -80,11 +86,15 @@ def draft_time_format(
     return [*lines, marker.build_line(setting, Doubt("century", "the two-digit years can be", answers))]
 
 
-def draft_constant_zone(sheet: CsvSample, times: DetectedTimeColumns, marker: DoubtMarker) -> DraftLine:
+def draft_constant_zone(
+    sheet: CsvSample, times: DetectedTimeColumns, corrections: DraftCorrections, marker: DoubtMarker
+) -> DraftLine:
     """Draft `zone` for times without an offset. UTC stands in for an unknown zone, so that a preview is possible."""
     if times.zone:
-        reason = "all tables have the zone of the first" if TITLE_FIELD in sheet.column_names else ""
-        return DraftLine(f"zone = {to_toml_string(times.zone)}", reason)
+        answer = Answer(f"in {times.zone} too", {"zone": times.zone}, (f"--zone={times.zone}",))
+        doubt = Doubt(ZONE_SUBJECT, "only the first table's zone is read, and the other tables can be", (answer,))
+        is_open = TITLE_FIELD in sheet.column_names and not corrections.zone
+        return marker.build_line(f"zone = {to_toml_string(times.zone)}", doubt if is_open else None)
     remark = ""
     if times.unresolved_time_zone_text:
         remark = f", and only says {times.unresolved_time_zone_text!r:.80}"
@@ -92,8 +102,8 @@ def draft_constant_zone(sheet: CsvSample, times: DetectedTimeColumns, marker: Do
         remark = ", unless it does so above the table"
     text = find_time_example(sheet, times.indexes)
     in_utc, in_other_zone = "in UTC", f"in another zone, such as {_EXAMPLE_ZONE}"
-    with suppress(SparkRequired, OverflowError):
-        if clock := read_clock(text, TimeFormat((times.format,) if times.format else ())):
+    with suppress(OverflowError):
+        if clock := read_time(text, TimeFormat((times.format,) if times.format else ())):
             other_time = clock.replace(tzinfo=ZoneInfo(_EXAMPLE_ZONE)).astimezone(UTC)
             in_utc, in_other_zone = f"{clock:%H:%M} UTC", f"{other_time:%H:%M} UTC, as in {_EXAMPLE_ZONE}"
     answers = tuple(
@@ -104,17 +114,24 @@ def draft_constant_zone(sheet: CsvSample, times: DetectedTimeColumns, marker: Do
     return marker.build_line('zone = "UTC"', Doubt(ZONE_SUBJECT, question, answers))
 
 
+def read_time(text: str, time_format: TimeFormat) -> datetime | None:
+    """Parse a time. Return None if it is invalid, or only Spark can read its format."""
+    with suppress(SparkRequired):
+        return read_clock(text, time_format)
+    return None
+
+
 def find_time_example(sheet: CsvSample, indexes: Sequence[int]) -> str:
     """Return the first time in some columns, as the file has it."""
     texts = (" ".join(row[index].strip() for index in indexes) for row in sheet.first_data_rows)
     return next((text for text in texts if text.strip()), "")
 
 
-def _draft_zone_column_setting(column: str, times: DetectedTimeColumns) -> str:
+def _draft_zone_column(column: str, times: DetectedTimeColumns, marker: DoubtMarker, doubt: Doubt | None) -> list[str]:
     names = ", ".join(
         f"{to_toml_string(name)} = {to_toml_string(zone)}" for name, zone in times.zone_names if zone not in ("", name)
     )
     line = f"zone = {{ column = {to_toml_string(column)}{f', names = {{ {names} }}' if names else ''} }}"
-    if unknown := [name for name, zone in times.zone_names if not zone]:
-        return f"{line}  # rows with {', '.join(map(repr, unknown[:5]))} are rejected until `names` has their offsets"
-    return mark_guess(line, "" if times.zone_key else "the column has the zone of the clock")
+    unknown = ", ".join([repr(name) for name, zone in times.zone_names if not zone][:5])
+    remarks = [f"# rows with {unknown} are rejected until `names` has their offsets"] if unknown else []
+    return [marker.mark(line, doubt), *remarks]

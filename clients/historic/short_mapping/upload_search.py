@@ -75,8 +75,8 @@ def _find_name_before(line: bytes, offset: int) -> bytes:
     return line[max(0, offset - _MAX_NAME_BYTES) : offset].rpartition(b'"')[0].rpartition(b'"')[2]
 
 
-def find_upload_path(messages: Sequence[Any]) -> JsonPathSegments | None:
-    """Return the path of the list that the uploads among some messages have, or None if there are no uploads."""
+def find_upload_paths(messages: Sequence[Any]) -> list[JsonPathSegments]:
+    """Return the paths of the lists that the uploads among some messages have. The most records come first."""
     uploads_by_path: dict[JsonPathSegments, list[Fields]] = defaultdict(list)
     for message in messages:
         fields: Fields = flatten_record(message) if isinstance(message, dict) else {(): message}
@@ -88,7 +88,7 @@ def find_upload_path(messages: Sequence[Any]) -> JsonPathSegments | None:
         for path, uploads in uploads_by_path.items()
         if _are_uploads(uploads[:_MAX_INSPECTED_RECORDS], path)
     }
-    return max(record_counts, key=record_counts.__getitem__, default=None)
+    return sorted(record_counts, key=record_counts.__getitem__, reverse=True)
 
 
 def _are_uploads(messages: Sequence[Fields], path: JsonPathSegments) -> bool:

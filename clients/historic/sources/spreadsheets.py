@@ -16,6 +16,8 @@ from zipfile import BadZipFile
 from triplewire.broker.values.listings import name_first
 from triplewire.clients.historic.errors import SourceError
 
+from .local_files import list_local_files
+
 UNCALCULATED_FORMULA: Final = "#formula without a stored result"
 """The text of a cell whose formula no program has calculated. An empty cell would silently count as a gap."""
 
@@ -97,15 +99,18 @@ def open_workbook(content: bytes, name: str) -> Iterator[Workbook]:
 
 
 def list_filled_sheets(path: Path) -> list[str]:
-    """Return the titles of a workbook's sheets that have any value, or an empty list for another kind of file.
+    """Return the titles of the sheets with values in a workbook, or in the first file of a folder if that is one.
+
+    The sheet that is read by default comes first. Another kind of file gives an empty list.
 
     Raises:
         SourceError: The workbook cannot be read.
     """
+    path = next(iter(list_local_files(str(path))), path)
     if path.suffix.lower() not in SPREADSHEET_SUFFIXES or not path.is_file():
         return []
     with open_workbook(path.read_bytes(), str(path)) as workbook:
-        return workbook.filled_sheets
+        return list(dict.fromkeys([*workbook.choose_sheets(()), *workbook.filled_sheets]))
 
 
 def describe_unread_sheets(titles_by_file: Mapping[str, tuple[str, ...]]) -> list[str]:

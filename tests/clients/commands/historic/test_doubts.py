@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from support.drafts import list_readings
+from support.spreadsheets import write_sheets
 
 from triplewire.clients import cli
 from triplewire.clients.historic.mappings import read_mapping
@@ -130,6 +131,57 @@ def read_last():
             ("Phone", "46D"),
             ("2025-05-04T10:00:00Z", 1.4),
         ),
+        (
+            "time,t\n01.03.2025 06:00,4.1\n01.03.2025 18:00,5.2\n01.04.2025 06:00,6.3\n01.04.2025 18:00,7.4\n",
+            UTC,
+            ("--date-order", "dmy"),
+            ("3 January", "1 March"),
+            ("2025-04-01T18:00:00Z", 7.4),
+        ),
+        (
+            LEVELS + "2025-05-04T11:00Z,ERR\n",
+            (),
+            ("--missing=ERR",),
+            ("missing value", "a reading"),
+            ("2025-05-04T10:00:00Z", 1.4),
+        ),
+        (
+            '{"observed": [{"time": "2025-05-04T09:00Z", "t": 1.5}],'
+            ' "forecast": [{"time": "2025-05-04T10:00Z", "t": 7}, {"time": "2025-05-04T11:00Z", "t": 8}]}',
+            (),
+            ("--records", "$.observed[*]"),
+            ("observed", "forecast"),
+            ("2025-05-04T09:00:00Z", 1.5),
+        ),
+        (
+            '{"import": [{"time": "2025-05-04T09:00Z", "e": 7}], "export": [{"time": "2025-05-04T09:00Z", "e": 1}]}\n'
+            '{"import": [{"time": "2025-05-04T10:00Z", "e": 8}], "export": [{"time": "2025-05-04T10:00Z", "e": 2}]}\n',
+            ("--column", "e"),
+            ("--records", "$.export"),
+            ("import", "export"),
+            ("2025-05-04T10:00:00Z", 2),
+        ),
+        (
+            "time,tz,t\n2025-05-04 08:00,Europe/Oslo,9\n",
+            (),
+            ("--zone-column", "tz"),
+            ("'tz'", "UTC"),
+            ("2025-05-04T06:00:00Z", 9),
+        ),
+        (
+            "time,t\n13/05/45 08:00,9\n",
+            (*UTC, "--date-order", "dmy"),
+            ("--first-year", "2000"),
+            ("1901", "2099"),
+            ("2045-05-13T08:00:00Z", 9),
+        ),
+        (
+            "time,t,Validity\n2025-05-04T09:00Z,1.5,1\n2025-05-04T10:00Z,2.5,-1\n",
+            ("--leave-out", "Validity"),
+            ("--keep-flagged",),
+            ("invalid", "to import"),
+            ("2025-05-04T10:00:00Z", 2.5),
+        ),
     ],
     ids=[
         "zone",
@@ -144,6 +196,13 @@ def read_last():
         "no names",
         "header",
         "device",
+        "first of the month",
+        "word",
+        "lists",
+        "lists in lines",
+        "zone column",
+        "century",
+        "flags",
     ],
 )
 def test_what_a_file_does_not_prove_stops_the_import_until_it_is_stated(
@@ -214,6 +273,59 @@ def test_address_version_or_list_does_not_prove_a_decimal_comma(cells):
     draft("time,other,volts\n2025-05-04T09:00Z,{},1.012\n2025-05-04T10:00Z,{},1.034\n".format(*cells))
     assert is_imported("--accept-doubts")
     assert read_last()[1:4] == ("volts", "2025-05-04T10:00:00Z", 1.034)
+
+
+def test_word_that_is_a_reading_is_stored_as_text():
+    draft("Zeit;CO2 (ppm)\n2025-05-04T09:00Z;1,5\n2025-05-04T10:00Z;T\n2025-05-04T11:00Z;2,5\n", "--missing=none")
+    assert is_imported("--max-rejected", "0")
+    assert [reading.value for reading in preview_files(read_mapping(Path("m.toml"))).readings] == [
+        "1.5E0",
+        "T",
+        "2.5E0",
+    ]
+
+
+def test_column_with_both_decimal_marks_is_a_doubt():
+    content = "Zeit;t\n2025-05-04T09:00Z;1,5\n2025-05-04T10:00Z;2,5\n2025-05-04T08:00Z;3.5\n"
+    draft(content)
+    assert not is_imported("--max-rejected", "2")
+    draft(content, "--decimal", "point")
+    assert is_imported("--max-rejected", "2")
+    assert read_last()[3] == 3.5
+
+
+def test_zone_of_the_first_table_is_a_doubt_for_the_others():
+    content = "".join(f"Site: {name}\ntime (UTC),t\n2025-05-04 09:00,1.5\n2025-05-04 10:00,2.5\n\n" for name in "AB")
+    draft(content)
+    assert not is_imported()
+    draft(content, *UTC)
+    assert is_imported()
+
+
+def test_last_row_of_a_register_is_not_dropped_unasked():
+    content = "name,pumps\nShell,4\nEsso,6\nTotal,8\n"
+    draft(content, "--as", "register")
+    assert not is_imported()
+    draft(content, "--as", "register", "--keep-flagged")
+    assert any("Total" in quad[0] for quad in preview_files(read_mapping(Path("m.toml"))).quads)
+
+
+def test_depths_at_the_same_times_are_suggested_as_a_part_of_the_sensor(capsys):
+    rows = (f"2025-06-01T0{hour}:00Z,lake,{depth},{25 - depth}.{hour}\n" for hour in (8, 9) for depth in (3, 6, 9))
+    draft("time,station,depth,t\n" + "".join(rows))
+    assert "--sensor-column station --sensor-column depth" in capsys.readouterr().err
+
+
+def test_column_of_remarks_is_not_suggested_as_the_sensor():
+    draft("time,t,remark\n2025-05-04T09:00Z,1.5,\n2025-05-04T09:00Z,2.5,open\n", "--column", "t")
+    assert preview_files(read_mapping(Path("m.toml"))).conflicts.separating_columns == ()
+
+
+def test_refusal_of_a_sheet_of_notes_names_the_other_sheets(capsys):
+    notes = [["Date", "Note"], ["2025-05-04", "installed"], ["2025-05-05", "cleaned"]]
+    write_sheets(Path("a.xlsx"), {"Notes": notes, "May": [["time", "t"], ["2025-05-04T09:00Z", 1.5]]})
+    assert cli.run(["import", "draft", "a.xlsx", "--as", "readings"]) == 1
+    assert "--sheet May" in capsys.readouterr().err
 
 
 def test_ip_address_is_no_reading():
@@ -319,8 +431,7 @@ def test_file_that_contradicts_its_mapping_stops_the_import(capsys, first, optio
 
 @pytest.mark.parametrize(("choice", "time"), [("first", "2024-10-27T00:30:00Z"), ("second", "2024-10-27T01:30:00Z")])
 def test_mapping_settles_the_repeated_hour(choice, time):
-    draft("time,t\n2024-10-27 02:30,2\n", "--zone", "Europe/Oslo")
-    edit_mapping("zone =", f'repeated_hour = "{choice}"\nzone =')
+    draft("time,t\n2024-10-27 02:30,2\n", "--zone", "Europe/Oslo", "--repeated-hour", choice)
     assert is_imported()
     assert read_last()[2] == time
 
@@ -422,6 +533,9 @@ def test_header_of_another_width_than_its_rows_names_the_columns(header, cells, 
         ("time,kind,a,b\n2025-05-04T09:00Z,x,1,2\n", ("--quantity-column", "kind", "--column", "a", "--column", "b")),
         (LEVELS, ("--leave-out", "nothing")),
         (LEVELS, ("--sheet", "May")),
+        (LEVELS, ("--records", "$[*]")),
+        ('[{"time": "2025-05-04T09:00Z", "level": 1.5}]', ("--records", "$.other[*]")),
+        ("time,t\n2025-05-04 08:00,9\n", ("--zone-column", "t")),
     ],
 )
 def test_option_that_cannot_be_obeyed_is_an_error(content, options):

@@ -196,13 +196,12 @@ def test_draft_continues_the_live_series(export):
         "sensor.relay_energy": {"sensor": "Relay", "property": "energy", "unit": "kWh", "factor": 0.001},
         "sensor.relay_energy_today": {"sensor": "relay_energy", "property": "today"},
         "sensor.cellar_temperature": {"sensor": "Cellar", "property": "temperature", "unit": "°C"},
-        "climate.valve": {
-            "sensor": "Valve",
-            "property": "heating",
-            "value": "hvac_action",
-            "on": "heating",
-            "off": "idle",
-        },
+        "climate.valve": [
+            {"sensor": "valve", "property": "climate", "on": "heat", "off": "off"},
+            {"sensor": "valve", "property": "current_temperature", "value": "current_temperature"},
+            {"sensor": "Valve", "property": "heating", "value": "hvac_action", "on": "heating", "off": "idle"},
+            {"sensor": "valve", "property": "setpoint", "value": "temperature"},
+        ],
         "binary_sensor.door_contact": {"sensor": "Door", "property": "contact", "on": "off", "off": "on"},
         "select.fan": {"sensor": "Fan", "property": "mode", "datatype": "string", "nulls": ["unavailable", "unknown"]},
     }

@@ -1,5 +1,6 @@
 """Known readings are written in many layouts, locales and encodings. A draft reads exactly those, or has a doubt."""
 
+import json
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
@@ -135,3 +136,65 @@ def test_draft_gives_the_known_readings_once_its_doubts_are_settled(tmp_path, fi
         readings = [(unquote(name), *rest) for _, name, *rest in list_readings(preview)]
         assert (sorted(readings), preview.rejections, preview.doubts) == (export.readings, [], []), (seed, export.text)
         assert not read_mapping(path.with_suffix(".toml")).doubts
+
+
+def write_probe_export(rng):
+    """Return an export that may have words among its numbers, depths that recur, and a second list, and its suffix."""
+    depths = rng.choice([[], [], [1, 5, 20], [0.5, 2.5], list(range(2, 56))])
+    words = rng.sample(["High", "Low", "OVER", "BDL", "T", "dry", "ERR"], rng.randint(0, 2))
+    is_missing = {word: rng.random() < 0.5 for word in words}
+    places = []
+    for _ in range(rng.randint(6, 12)):
+        places += [depth for depth in depths if len(depths) < 10 or rng.random() < 0.95] or [None]
+    values = [round(rng.uniform(4, 25), 2) for _ in places]
+    for index, word in zip(rng.sample(range(len(values)), len(words)), words, strict=True):
+        values[index] = word
+    depth_name = rng.choice(["Depth (m)", "depth", "Tiefe"])
+    rows, readings = [], []
+    for index, (depth, value) in enumerate(zip(places, values, strict=True)):
+        time = f"{datetime(2025, 6, 1, tzinfo=UTC) + timedelta(minutes=index):%Y-%m-%dT%H:%M:%SZ}"
+        rows.append({"time": time, "station": "lake", **({depth_name: depth} if depths else {}), "temp": value})
+        if not is_missing.get(value):
+            readings.append((depth or 0, time, value))
+    facts = {"is_code_missing": is_missing, "records": "$.observed[*]"}
+    if rng.random() < 0.5:
+        text = "".join(",".join(map(str, cells)) + "\n" for cells in [rows[0], *(row.values() for row in rows)])
+        return Export(text, readings, facts), ".csv"
+    lists = {"observed": rows}
+    for name in rng.sample(["forecast", "normals"], rng.randint(0, 2)):
+        lists[name] = [{"time": row["time"], "temp": 99.5} for row in rows * 3][: rng.randint(1, 3 * len(rows))]
+    return Export(json.dumps(dict(rng.sample(list(lists.items()), len(lists)))), readings, facts), ".json"
+
+
+def answer_truthfully(doubt, facts):
+    """Return the corrections with which a user who knows the export answers a doubt."""
+    if doubt.columns:
+        names = [column.name for column in doubt.columns]
+        return {"sensor_columns": tuple(name for name in names if name not in ("time", "temp"))}
+    for answer in doubt.answers:
+        ((field, value),) = answer.corrections.items()
+        if value.items() <= facts[field].items() if isinstance(value, dict) else value == facts[field]:
+            return answer.corrections
+    raise AssertionError(doubt)
+
+
+@pytest.mark.slow
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize("first_seed", range(0, 400, 20))
+def test_draft_neither_drops_nor_merges_readings_unasked(tmp_path, first_seed):
+    for seed in range(first_seed, first_seed + 20):
+        export, suffix = write_probe_export(Random(seed))
+        path = tmp_path / f"export{suffix}"
+        path.write_text(export.text)
+        corrections = DraftCorrections()
+        while doubts := draft_mapping(path, corrections).doubts:
+            doubt = min(doubts, key=lambda doubt: doubt.subject != "table")
+            answered = replace(corrections, **answer_truthfully(doubt, export.facts))
+            assert answered != corrections, (seed, doubt)
+            corrections = answered
+        preview = preview_draft(path, corrections)
+        readings = [
+            (float(sensor.partition("/lake/")[2] or 0), time, value if value.isalpha() else float(value))
+            for _, sensor, _, time, value, _ in preview.readings
+        ]
+        assert (readings, preview.rejections, preview.doubts) == (export.readings, [], []), seed

@@ -39,6 +39,9 @@ def find_question(path, corrections=None):
         f"station,time,t,country,note\na,{T1},1.5,NO,\nb,{T1},2.5,NO,\n",
         f"time,device,quantity,value,unit\n{T1},a,t,1.5,\u00b0C\n{T1},a,rh,40,%\n",
         f"time,device,type,value\n{T1},a,t,1.5\n{T2},a,rh,40\n",
+        f"time,sensor,value\n{T1},kitchen,1.5\n{T1},cellar,2.5\n",
+        "timestamp,t\n1741860000,1.5\n",
+        "time,t,rh\n" + "".join(f"2025-03-13T10:0{n}Z,20.{digit},40.5\n" for n, digit in enumerate("1122123321")),
         f"Site: North\n\ntime,t\n{T1},1.5\n",
     ],
 )
@@ -109,7 +112,7 @@ DOUBTFUL_TABLES = {
     **{
         f"devices below {name}": (
             f"{name};Zeit;Temp\nfridge;{T1};4,5\nfreezer;{T2};-18,5\n",
-            "ignored time value",
+            f"{'ignored' if name == 'Appliance' else 'sensor'} time value",
             {"sensor_columns": (name,)},
         )
         for name in ("Ger\u00e4t", "Appliance", "Raum", "Messstelle")
@@ -150,6 +153,37 @@ DOUBTFUL_TABLES = {
         f"t,meter,v\n{T1},10.5,1.5\n{T2},11.5,2.5\n",
         "time sensor value",
         {"value_columns": ("meter", "v")},
+    ),
+    "sensors that are quantities": (
+        f"time,sensor,value\n{T1},temp,21.5\n{T1},hum,40.5\n",
+        "time sensor value",
+        {"quantity_columns": ("sensor",)},
+    ),
+    **{
+        f"{len(places)} places in turn from {places[0]}": (
+            "time,station,Depth (m),t\n"
+            + "".join(
+                f"2025-03-13T10:{n // 60:02}:{n % 60:02}Z,a,{place},{n}.5\n" for n, place in enumerate(places * 2)
+            ),
+            "time sensor value value",
+            {"sensor_columns": ("station", "Depth (m)")},
+        )
+        for places in ([1, 5, 20], [0.5, 2], [2, 2, 4.5, 4.5, 9, 9], list(range(3, 57)))
+    },
+    "no day": (
+        "year,month,Dia,t\n2025,3,13,1.5\n2025,4,17,2.5\n",
+        "time time value value",
+        {"time_columns": ("year", "month", "Dia"), "time_format": "yyyy M d"},
+    ),
+    "seconds since an unknown year": (
+        "SECONDS,t\n1117612800,1.5\n1117616400,2.5\n",
+        "time value",
+        {"time_columns": ("SECONDS",)},
+    ),
+    "written time and seconds since 1990": (
+        "clock,SECONDS,t\n2025-06-01 08:00,1117612800,1.5\n2025-06-01 09:00,1117616400,2.5\n",
+        "time ignored value",
+        {"time_columns": ("clock",)},
     ),
     "two units in one series": (
         f"t,v,unit\n{T1},1.5,\u00b0C\n{T2},40,%\n",

@@ -5,7 +5,6 @@ The values are invented.
 
 from __future__ import annotations
 
-import re
 from datetime import date, time
 from itertools import product
 
@@ -132,8 +131,8 @@ def test_draft_gives_the_right_readings(write_csv, name):
     assert (list_readings(preview), preview.rejections, preview.conflicts) == (expected, [], None)
 
 
-def test_error_cell_is_marked_as_a_guess(write_csv):
-    assert re.search("(?m)^nulls = .*  # guess: ", draft_mapping(write_csv(FILES["an error cell"][0])).text)
+def test_error_cell_is_no_doubt(write_csv):
+    assert not draft_mapping(write_csv(FILES["an error cell"][0])).doubts
 
 
 def test_export_of_influxdb_states_the_roles_of_its_columns(write_csv):
@@ -200,11 +199,16 @@ def test_date_and_time_cells_are_combined_and_24_00_is_the_next_midnight(tmp_pat
     ]
 
 
-def test_first_visible_sheet_is_read_and_further_ones_are_named(tmp_path):
+def test_choice_among_several_sheets_is_a_doubt(tmp_path):
     sheets = [(state, [["t", "v"], [T8, value]]) for value, state in enumerate(("hidden", "visible", "visible"))]
     path = write_workbook(tmp_path / "data.xlsx", *sheets)
     assert list_readings(preview_draft(path)) == [("data", "v", T8, 1, "")]
-    assert re.search("path = .*# guess: .*'Sheet2'", draft_mapping(path).text)
+    (doubt,) = draft_mapping(path).doubts
+    assert [answer.corrections["sheets"] for answer in doubt.answers] == [("Sheet1",), ("Sheet",), ("Sheet2",), ("*",)]
+    assert draft_mapping(tmp_path / "*.xlsx").doubts == (doubt,)
+    corrections = DraftCorrections(**doubt.answers[2].corrections)
+    assert not draft_mapping(path, corrections).doubts
+    assert list_readings(preview_draft(path, corrections)) == [("data", "v", T8, 2, "")]
 
 
 def test_formula_without_a_result_is_refused_by_the_draft(tmp_path):
