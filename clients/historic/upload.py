@@ -29,9 +29,10 @@ from triplewire.clients.historic.short_mapping.register_drafting import Register
 from triplewire.clients.historic.sources.spreadsheets import list_filled_sheets
 
 from .errors import HistoryError
+from .lexical import SOSA_SIMPLE_RESULT
 from .reading_table import build_reading_table, describe_reading_count
 from .register import Register
-from .upload_form import describe_draft
+from .upload_form import describe_draft, describe_repeated_hour
 from .upload_updates import build_insertion, build_replacement_queries, build_sensor_queries, split_into_batches
 
 MAX_IMPORTED_READINGS: Final = 50_000
@@ -71,6 +72,8 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
         preview = preview_files(mapping, max_values=_MAX_CHECKED_VALUES, max_quads=sys.maxsize)
     except HistoryError as error:
         return response | {"problem": str(error).removeprefix(f"{path}: ")}
+    response["doubts"] += filter(None, map(describe_repeated_hour, preview.doubts))
+    preview.doubts = [doubt for doubt in preview.doubts if not describe_repeated_hour(doubt)]
     is_too_large = not preview.is_complete or len(preview.readings) > MAX_IMPORTED_READINGS
     response |= _describe_result(preview, mapping.base_iri) | {"is_too_large": is_too_large}
     response["warning"] = draft.failure or response["warning"]
@@ -81,16 +84,18 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
     if draft.guessed_sensor and preview.readings:
         observations = [reading.observation for reading in preview.readings]
         sensor_queries = build_sensor_queries(preview.readings[0].sensor, observations)
-    if sum(map(len, queries + sensor_queries)) > _MAX_UPDATES_CHARS:
+    results = {quad[0]: quad[2] for quad in preview.quads if quad[1] == SOSA_SIMPLE_RESULT}
+    char_count = sum(map(len, [*queries, *sensor_queries, *results, *results.values()]))
+    if char_count > _MAX_UPDATES_CHARS:
         return response | {"is_too_large": True}
-    if with_updates and not draft.doubts:
+    if with_updates and not response["doubts"]:
         batches = list(split_into_batches(preview.quads))
         updates = list(map(build_insertion, batches))
         removals = list(map(build_removal, batches))
-        if sum(map(len, updates + removals + queries + sensor_queries)) > _MAX_UPDATES_CHARS:
+        if char_count + sum(map(len, updates + removals)) > _MAX_UPDATES_CHARS:
             return response | {"is_too_large": True}
         response |= {"updates": updates, "removals": removals}
-    return response | {"replacement_queries": queries, "sensor_queries": sensor_queries}
+    return response | {"replacement_queries": queries, "sensor_queries": sensor_queries, "values": results}
 
 
 def _preview_register(

@@ -8,25 +8,20 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from triplewire.broker.values.units import SYMBOL_BY_UNIT_IRI
+from triplewire.clients.historic.execution.hour_order import REPEATED_HOUR_ANSWERS
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
-from triplewire.clients.historic.short_mapping.draft_doubts import ZONE_SUBJECT
+from triplewire.clients.historic.short_mapping.draft_doubts import ZONE_SUBJECT, Answer, Doubt
 from triplewire.clients.historic.short_mapping.drafting import MappingDraft
 from triplewire.clients.historic.short_mapping.mapping_file import find_format_by_suffix
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft
 
 # The label of the form's field that sets each key of a mapping.
 _LABEL_BY_KEY: Final = {
-    "column": "Time",
-    "template": "Time",
-    "formats": "Time format",
     "first_year": "Earliest year",
-    "zone": "Time zone",
     "sensor": "Sensor",
     "thing": "ID",
     "unit": "Unit",
     "decimal": "Number format",
-    "nulls": "Missing values",
-    "path": "Sheet",
     "encoding": "Encoding",
     "columns": "Header line",
     "skip": "Header line",
@@ -34,8 +29,8 @@ _LABEL_BY_KEY: Final = {
     "type": "Class",
     **dict.fromkeys(("label", "latitude", "longitude", "altitude", "geometry"), "Import as"),
 }
-_KEYS_WITHOUT_SHOWN_VALUE: Final = ("path", "columns", "skip", "register")
-_FORM_WORDS: Final = {"`nulls`": "Missing values", "without `sheet`, ": "", ": choose the names": ""}
+_KEYS_WITHOUT_SHOWN_VALUE: Final = ("columns", "skip", "register")
+_FORM_WORDS: Final = {"`nulls`": "Missing values", ": choose the names": ""}
 _GUESS_REGEX: Final = re.compile(
     r'"?(?P<key>[\w.]+)"? = (?:\{ \w+ = )?(?P<value>.*?)(?: \})?  # guess: (?P<reason>.*)'
     r"|# (?:guess: |(?=left out))(?P<remark>.*)"
@@ -55,16 +50,28 @@ def describe_draft(draft: MappingDraft | RegisterDraft, corrections: DraftCorrec
         "mapping": draft.text,
         "settings": settings | _describe_file_settings(values),
         "guesses": list(dict.fromkeys(_list_guesses(draft.text))),
-        "doubts": [
-            {
-                "subject": doubt.subject,
-                "question": doubt.question,
-                "answers": [{"meaning": each.meaning, "corrections": each.corrections} for each in doubt.answers],
-                "columns": [column._asdict() for column in doubt.columns],
-                "sensor_name": doubt.sensor_name,
-            }
-            for doubt in draft.doubts
-        ],
+        "doubts": list(map(_describe_doubt, draft.doubts)),
+    }
+
+
+def describe_repeated_hour(message: str) -> dict[str, Any] | None:
+    """Return the form's question for a doubt of the import, if that is about the hour that repeats in autumn."""
+    if not message.endswith(REPEATED_HOUR_ANSWERS):
+        return None
+    answers = (
+        Answer("in summer time", {"repeated_hour": "first"}),
+        Answer("an hour later, in winter time", {"repeated_hour": "second"}),
+    )
+    return _describe_doubt(Doubt("repeated hour", message.removesuffix(REPEATED_HOUR_ANSWERS), answers))
+
+
+def _describe_doubt(doubt: Doubt) -> dict[str, Any]:
+    return {
+        "subject": doubt.subject,
+        "question": doubt.question,
+        "answers": [{"meaning": each.meaning, "corrections": each.corrections} for each in doubt.answers],
+        "columns": [column._asdict() for column in doubt.columns],
+        "sensor_name": doubt.sensor_name,
     }
 
 

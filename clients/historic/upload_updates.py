@@ -12,6 +12,7 @@ from .lexical import RDF_TYPE, SOSA, SOSA_RESULT, SOSA_SIMPLE_RESULT
 
 _SUBJECTS_PER_UPDATE: Final = 1000  # Other clients' updates can run between the batches.
 _READINGS_PER_QUERY: Final = 1000
+_RESULT_TIME: Final = f"<{SOSA}resultTime>"
 _UNIT: Final = f"<{QUDT}unit>"
 
 
@@ -38,12 +39,14 @@ def split_into_batches(quads: Sequence[Quad]) -> Iterator[list[Quad]]:
 
 
 def build_replacement_queries(quads: Sequence[Quad]) -> list[str]:
-    """Return queries whose values of ?count add up to the stored readings to which `quads` give another result."""
+    """Return queries whose values of ?count add up to the stored readings that get another result or time."""
     value_by_observation = {subject: value for subject, predicate, value in quads if predicate == SOSA_SIMPLE_RESULT}
     result_by_observation = {subject: value for subject, predicate, value in quads if predicate == SOSA_RESULT}
     unit_by_result = {subject: value for subject, predicate, value in quads if predicate == _UNIT}
+    time_by_observation = {subject: value for subject, predicate, value in quads if predicate == _RESULT_TIME}
     rows = [
-        f"({observation} {value} {unit_by_result.get(result_by_observation.get(observation, ''), 'UNDEF')})"
+        f"({observation} {value} {time_by_observation[observation]} "
+        f"{unit_by_result.get(result_by_observation.get(observation, ''), 'UNDEF')})"
         for observation, value in value_by_observation.items()
     ]
     has_other_unit = (
@@ -52,8 +55,9 @@ def build_replacement_queries(quads: Sequence[Quad]) -> list[str]:
     )
     return [
         f"SELECT (COUNT(DISTINCT ?o) AS ?count) {{ "
-        f"VALUES (?o ?new ?unit) {{ {' '.join(rows[start : start + _READINGS_PER_QUERY])} }} "
-        f"?o {SOSA_SIMPLE_RESULT} ?old FILTER (!sameTerm(?old, ?new) || ({has_other_unit})) }}"
+        f"VALUES (?o ?new ?time ?unit) {{ {' '.join(rows[start : start + _READINGS_PER_QUERY])} }} "
+        f"?o {SOSA_SIMPLE_RESULT} ?old OPTIONAL {{ ?o {_RESULT_TIME} ?oldTime }} "
+        f"FILTER (!sameTerm(?old, ?new) || !sameTerm(?oldTime, ?time) || ({has_other_unit})) }}"
         for start in range(0, len(rows), _READINGS_PER_QUERY)
     ]
 

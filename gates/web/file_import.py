@@ -9,7 +9,8 @@ broker reads up to four files at a time, each for up to 90 seconds. A file witho
 
 - `name`: The file's name, by default data.csv. Its suffix determines the format, unless the content is JSON or Parquet.
 - `corrections`: A JSON object whose `kind` is `readings` or `register`. Both kinds take `sheets` (a list of names, or
-  of `*`), `sensor_columns`, `date_order` and `zone`. Readings also take `time_columns`, `time_format`, `sensor_name`,
+  of `*`), `records` (the JSONPath of a list), `sensor_columns`, `date_order` and `zone`. Readings also take
+  `time_columns`, `time_format`, `zone_column`, `repeated_hour`, `sensor_name`,
   `sensor_per_column` (the quantity of all columns), `units` (by column), `series_units` (by property or entity),
   `value_columns` (any columns, in place of the guessed ones), `quantity_columns`, `unit_columns` and `ignored_columns`.
   A register also takes `register_name`, `class_name`, `iri_prefix` and `column_roles`. All members are optional.
@@ -29,6 +30,7 @@ The response has these members:
 - `warning`: A sentence if different rows give one observation different values or the draft merges sensors, or null.
 - `is_too_large`: Whether the file has over 50,000 readings, or over 100,000 cells for values. It then gets no updates.
 - `replacement_queries`: Queries whose values of `count` add up to the stored readings that would get another value.
+- `values`: The value of each observation, both as terms, by which the page compares two imports of one file.
 - `sensor_queries`: If the sensor's name is a guess, such queries for its stored readings that the file does not have.
 - `updates`: The requests to send to /update, in order. They only add triples.
 - `removals`: For each update of readings, an operation that deletes other results of its observations. A client that

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import json
 import shlex
 from urllib.parse import parse_qsl
 
@@ -77,7 +78,7 @@ def test_import_creates_observations_and_skips_invalid_rows(page, encoding):
 
 
 def test_file_with_other_values_announces_what_it_replaces(page, broker):
-    for value, remark, effect in (("115.5", "", "5 new triples"), ("11.5", " and replace 1", "replace 1 triple")):
+    for value, remark, effect in (("115.5", "", "5 new triples"), ("11.5", " and replace 1", "1 outdated triple")):
         form = open_file(page, "park.csv", f"time,depth\n2026-05-01T08:00:00Z,{value}\n")
         expect(form.get_by_text("gives 1 stored reading another value")).to_have_count(int(bool(remark)))
         click_button(form, f"Import 1 reading{remark}")
@@ -99,7 +100,7 @@ def test_all_sheets_are_imported_with_a_sensor_for_each_column(page, tmp_path):
     }
     write_sheets(tmp_path / "air.xlsx", months)
     form = open_file(page, "air.xlsx", (tmp_path / "air.xlsx").read_bytes())
-    form.get_by_label("Sheet").select_option("*")
+    form.get_by_label("Sheet").select_option(label="all visible sheets")
     expect(form).to_contain_text("Import 8 readings")
     enter(form, "Each column is a sensor of", "PM10")
     expect(first_reading(form)).to_have_text(["north", "PM10", "2026-01-01T10:00:00Z", "1.5", ""])
@@ -191,9 +192,74 @@ def test_import_without_the_wrong_unit_removes_it(page, broker):
     expect(form.locator("output")).to_contain_text("imported")
     enter(form, "Unit of t (K)", "")
     click_button(form, "Import 1 reading and replace 1")
-    expect(form.locator("output")).to_contain_text("which replace")
+    expect(form.locator("output")).to_contain_text("4 outdated triples removed")
     assert select_rows(broker, "SELECT ?r { ?o sosa:hasResult ?r }") == []
     assert len(select_rows(broker, "SELECT ?v { ?o sosa:hasSimpleResult ?v }")) == 1
+
+
+def import_readings(form, button_text):
+    click_button(form, button_text)
+    expect(form.locator("output")).to_contain_text("imported")
+
+
+LOCAL_TIMES = "time,t (K)\n2026-05-01 08:00,1.5\n2026-05-01 10:00,2.5\n"
+TIMES_QUERY = "SELECT ?t { ?o sosa:resultTime ?t }"
+
+
+def test_corrected_zone_replaces_the_earlier_import_with_consent(page, broker):
+    form = open_file(page, "a.csv", LOCAL_TIMES)
+    click_button(form, "08:00 UTC")
+    import_readings(form, "Import 2 readings")
+    triple_count = len(select_rows(broker, "SELECT * { ?s ?p ?o }"))
+    enter(form, "Time zone", "Europe/Berlin")
+    expect(form.get_by_label("Question")).to_contain_text("1 reading")
+    click_button(form, "Import 2 readings and replace 1")
+    expect(form.locator("output")).to_contain_text("questions")
+    click_button(form, "Replace them")
+    import_readings(form, "Import 2 readings and replace 2")
+    expect(form.get_by_label("Question")).to_have_count(0)
+    assert select_rows(broker, TIMES_QUERY) == [("2026-05-01T06:00:00Z",), ("2026-05-01T08:00:00Z",)]
+    assert len(select_rows(broker, "SELECT * { ?s ?p ?o }")) == triple_count
+
+
+@pytest.mark.parametrize(("choice", "sensors"), [("Replace them", "bb"), ("Keep both", "aabb")])
+def test_file_is_recognized_under_another_name_after_a_reload(page, broker, choice, sensors):
+    for name in ("a.csv", "b.csv"):
+        page.reload()
+        form = open_file(page, name, LOCAL_TIMES)
+        click_button(form, "08:00 UTC")
+        if name == "b.csv":
+            click_button(form, choice)
+        import_readings(form, "Import 2 readings" + (" and replace 2" if (name, sensors) == ("b.csv", "bb") else ""))
+    assert select_rows(broker, "SELECT ?s { ?o sosa:madeBySensor ?s }") == [(name,) for name in sensors]
+
+
+def test_import_replaces_a_time_that_was_edited(page, broker):
+    text = "time,t\n2026-05-01T08:00:00Z,1.5\n"
+    import_readings(open_file(page, "a.csv", text), "Import 1 reading")
+    time = "<http://www.w3.org/ns/sosa/resultTime>"
+    update = f"DELETE {{ ?o {time} ?t }} INSERT {{ ?o {time} ?now }} WHERE {{ ?o {time} ?t BIND(NOW() AS ?now) }}"
+    httpx.post(f"{broker.http}/update", data={"update": update}).raise_for_status()
+    page.reload()
+    import_readings(open_file(page, "a.csv", text), "Import 1 reading and replace 1")
+    assert select_rows(broker, TIMES_QUERY) == [("2026-05-01T08:00:00Z",)]
+
+
+def test_list_word_and_repeated_hour_are_questions_with_fields(page, broker):
+    observed = [{"time": f"2025-10-26 0{hour}:30", "t": value} for hour, value in ((1, 1.5), (2, "High"), (3, 2.5))]
+    forecast = [{"time": f"2025-10-27 0{hour}:00", "t": hour} for hour in range(4)]
+    form = open_file(page, "a.json", json.dumps({"observed": observed, "forecast": forecast}))
+    click_button(form, "$.observed[*]")
+    expect(form.get_by_label("List").locator("option:checked")).to_have_text("$.observed[*]")
+    click_button(form, "a reading")
+    expect(form.get_by_label("Question")).to_have_count(1)
+    enter(form, "Time zone", "Europe/Berlin")
+    click_button(form, "in summer time")
+    form.get_by_label("Repeated hour").select_option(label="Winter time")
+    expect(form.get_by_label("Some of the readings")).to_contain_text("01:30")
+    import_readings(form, "Import 3 readings")
+    query = 'SELECT ?t { ?o sosa:resultTime ?t ; sosa:hasSimpleResult "High" }'
+    assert select_rows(broker, query) == [("2025-10-26T01:30:00Z",)]
 
 
 def test_page_asks_before_it_is_left_during_an_import(page):
@@ -204,6 +270,7 @@ def test_page_asks_before_it_is_left_during_an_import(page):
     with page.expect_request("**/update*"):
         click_button(form, "Import 1 reading")
     assert page.evaluate(is_leaving_questioned)
+    expect(form.get_by_role("button", name="Close")).to_be_disabled()
     updates[0].continue_()
     expect(form.locator("output")).to_contain_text("imported")
     assert not page.evaluate(is_leaving_questioned)
@@ -263,7 +330,7 @@ def test_large_file_shows_the_commands_with_its_name_quoted(page, broker):
 
 
 def test_json_files_are_told_apart_by_their_content(page):
-    stations = b'{"data": {"stations": [{"station_id": "7", "last_reported": 1715680800, "bikes": 4}]}}'
+    stations = b'{"data": {"stations": [{"station_id": "7", "timestamp": 1715680800, "bikes": 4}]}}'
     form = open_file(page, "status.json.gz", gzip.compress(stations))
     expect(first_reading(form)).to_have_text(["7", "bikes", "2024-05-14T10:00:00Z", "4", ""])
     click_button(form, "Import 1 reading")

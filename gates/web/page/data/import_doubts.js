@@ -11,7 +11,7 @@ export function createDoubtNotice(doubt, correct) {
   if (subject === "roles") return createNotice(`${sentence}.`, ...createRoleControls(doubt, correct));
   const choices = subject === "zone" ? listZoneAnswers(answers) : answers;
   const buttons = choices.map(({ meaning, corrections }) => button(meaning, () => correct(corrections)));
-  const advice = subject === "zone" && "Or enter another time zone.";
+  const advice = subject.startsWith("zone") && "Or enter another time zone.";
   return createNotice(`${sentence}:`, toolRow(...buttons, advice));
 }
 
@@ -22,6 +22,17 @@ export const createSharedSensorNotice = (name, count, accept) =>
     toolRow(button("It is the same sensor", accept), "Or enter another sensor name."),
   );
 
+/** Create the question about the `count` readings that the file has stored with other answers. The count may be null. */
+export const createEarlierImportNotice = (count, choose) =>
+  createNotice(
+    `This file was imported before with other answers, and ${count ? pluralize(count, "reading") : "any readings"} from then would stay beside the new ones.`,
+    toolRow(
+      button("Replace them", () => choose("replace")),
+      button("Keep both", () => choose("keep")),
+      "Keep both only if the answers read other columns, lists or sheets.",
+    ),
+  );
+
 const createNotice = (question, ...controls) =>
   el(
     "div",
@@ -30,7 +41,7 @@ const createNotice = (question, ...controls) =>
     ...controls,
   );
 
-function listZoneAnswers([inUtc]) {
+function listZoneAnswers([proposed]) {
   const local = { meaning: `in ${LOCAL_TIME_ZONE}, as on this device`, corrections: { zone: LOCAL_TIME_ZONE } };
-  return LOCAL_TIME_ZONE === "UTC" ? [inUtc] : [local, inUtc];
+  return proposed.corrections.zone === LOCAL_TIME_ZONE ? [proposed] : [local, proposed];
 }

@@ -24,6 +24,6 @@ export function createReplacedReadingsNotice(count) {
   const effect =
     count === null
       ? "You may not read the stored readings. The import replaces any that have the same sensor, property and time."
-      : `The import gives ${pluralize(count, "stored reading")} another value, and this page cannot undo that.`;
+      : `The import gives ${pluralize(count, "stored reading")} another value, unit or time, and this page cannot undo that.`;
   return el("p", { class: "notice warning" }, `${effect} If the file is from another sensor, give it another name.`);
 }

@@ -11,8 +11,9 @@ import { downloadFile } from "../ui/download.js";
 import { iconButton, labeledButton } from "../ui/icons.js";
 import { navigate } from "../ui/router.js";
 import { renderTable } from "../ui/table.js";
+import { EarlierImports } from "./earlier_imports.js";
 import { createFileFields } from "./file_settings.js";
-import { createDoubtNotice, createSharedSensorNotice } from "./import_doubts.js";
+import { createDoubtNotice, createEarlierImportNotice, createSharedSensorNotice } from "./import_doubts.js";
 import { compareWithBroker, createRegisterForm, createReplacementNotices } from "./register_import.js";
 import { countStoredReadings, createReplacedReadingsNotice } from "./replaced_readings.js";
 import { createSettingsForm } from "./table_settings.js";
@@ -31,8 +32,11 @@ export class TableImport {
   /** Return the form's element, or the commands for a file that is too large. Throw if the file has no readings. */
   static async open(file, onImported) {
     try {
-      if (file.size <= MAX_FILE_BYTES)
-        return new TableImport(file, await loadPreview(file, {}, false), onImported).element;
+      if (file.size <= MAX_FILE_BYTES) {
+        const earlierImports = await EarlierImports.open(file);
+        const preview = await loadPreview(file, earlierImports, {}, false);
+        return new TableImport(file, earlierImports, preview, onImported).element;
+      }
     } catch (error) {
       if (error.status !== 413 && error.status !== 504) throw error;
     }
@@ -41,8 +45,10 @@ export class TableImport {
     return createCard(file.name, () => {}, ...createCommandAdvice(advice, `${draft}\n${importCommand(file)}`));
   }
 
-  constructor(file, preview, onImported) {
+  constructor(file, earlierImports, preview, onImported) {
     this.file = file;
+    this.earlierImports = earlierImports;
+    this.earlierChoice = null; // whether to "replace" or "keep" what the file has stored with other answers
     this.onImported = onImported;
     this.corrections = {};
     this.acceptedSensor = null; // the guessed name under which the user has agreed to continue a series
@@ -51,10 +57,12 @@ export class TableImport {
     this.status = statusLine();
     this.kindDropdown = dropdown(KINDS, preview.kind, { on: { change: () => this.changeKind() } });
     this.settingsForm = el("div");
+    const tableDoubt = preview.doubts.find(doubt => doubt.subject === "table");
+    this.tableDropdown = dropdown(listTables(tableDoubt), "{}", { on: { change: () => this.changeTable() } });
     this.controls = el(
       "div",
       { class: "import-settings" },
-      preview.sheets.length > 1 && this.createSheetField(preview.sheets),
+      tableDoubt && field(preview.sheets.length ? "Sheet" : "List", this.tableDropdown),
       field("The file has", this.kindDropdown),
       this.settingsForm,
     );
@@ -77,24 +85,22 @@ export class TableImport {
     this.showPreview(preview);
   }
 
-  createSheetField(sheets) {
-    const choices = [["", "The first visible sheet"], ["*", "All visible sheets"], ...sheets.map(name => [name, name])];
-    const change = () => {
-      this.corrections = { zone: this.corrections.zone }; // another sheet may have other columns
-      this.correct({ sheets: select.value ? [select.value] : [] });
-    };
-    const select = dropdown(choices, "", { on: { change } });
-    return field("Sheet", select);
+  /** Read the chosen sheet or list. It may have other columns, and may be of another kind. */
+  changeTable(changes = JSON.parse(this.tableDropdown.value)) {
+    this.tableDropdown.value = JSON.stringify(changes);
+    this.corrections = { zone: this.corrections.zone };
+    this.correct(changes);
   }
 
   changeKind() {
-    this.corrections = { sheets: this.corrections.sheets };
+    this.corrections = { sheets: this.corrections.sheets, records: this.corrections.records };
     this.correct({ kind: this.kindDropdown.value });
   }
 
   /** Add corrections, and show the preview that results. */
   correct(changes) {
     Object.assign(this.corrections, changes);
+    this.earlierChoice = null;
     this.pendingPreview = this.refreshPreview();
   }
 
@@ -106,7 +112,7 @@ export class TableImport {
     this.importButton.disabled = false;
     this.status.show("Reading…");
     try {
-      this.showPreview(await loadPreview(this.file, this.corrections, false, signal));
+      this.showPreview(await loadPreview(this.file, this.earlierImports, this.corrections, false, signal));
       this.status.show("");
     } catch (error) {
       if (signal.aborted) return;
@@ -133,8 +139,11 @@ export class TableImport {
       ...[
         preview.problem && el("p", { class: "notice error", role: "alert" }, preview.problem),
         preview.warning && el("p", { class: "notice error", role: "alert" }, el("b", {}, "Warning: "), preview.warning),
-        ...preview.doubts.map(doubt => createDoubtNotice(doubt, correct)),
+        ...preview.doubts.map(doubt =>
+          createDoubtNotice(doubt, doubt.subject === "table" ? changes => this.changeTable(changes) : correct),
+        ),
         this.createSensorQuestion(),
+        this.createEarlierImportQuestion(),
         ...(preview.comparison ? createReplacementNotices(preview.comparison, preview.settings.register_name) : []),
         createReplacedReadingsNotice(preview.replacedCount),
         preview.table?.length > 0 &&
@@ -152,7 +161,7 @@ export class TableImport {
     );
     this.result.querySelector(".import-doubt .wide")?.scrollTo(0, scrollTop);
     [...this.result.querySelectorAll("select")].find(select => select.name === focusedName)?.focus();
-    this.importButton.textContent = `Import ${describeCount(preview)}${describeSideEffect(preview)}`;
+    this.importButton.textContent = `Import ${describeCount(preview)}${this.describeSideEffect()}`;
     this.importButton.disabled = !countItems(preview) || Boolean(preview.problem);
     this.viewButton.textContent = isRegister ? "View things" : "View chart";
     this.importButton.hidden = preview.is_too_large === true;
@@ -161,12 +170,32 @@ export class TableImport {
 
   /** Create the question about a guessed sensor that has other readings, unless there are none or it is answered. */
   createSensorQuestion() {
-    const { otherReadingCount, settings } = this.preview;
-    if (!otherReadingCount || this.acceptedSensor === settings.sensor_name) return null;
+    const { otherReadingCount, settings, earlier } = this.preview;
+    if (!otherReadingCount || [this.acceptedSensor, ...earlier.sensorNames].includes(settings.sensor_name)) return null;
     return createSharedSensorNotice(decodeURIComponent(settings.sensor_name), otherReadingCount, () => {
       this.acceptedSensor = settings.sensor_name;
       this.showPreview(this.preview);
     });
+  }
+
+  /** Create the question about the file's earlier readings, once the other questions have settled the new ones. */
+  createEarlierImportQuestion() {
+    const { earlier, doubts } = this.preview;
+    if (earlier.count === 0 || doubts.length > 0 || this.earlierChoice) return null;
+    return createEarlierImportNotice(earlier.count, choice => {
+      this.earlierChoice = choice;
+      this.showPreview(this.preview);
+      this.importButton.focus();
+    });
+  }
+
+  /** Return the end of the import button's text, to which a click consents. */
+  describeSideEffect() {
+    const { comparison, replacedCount, earlier } = this.preview;
+    if (comparison?.removed.length) return ` and remove ${comparison.removed.length}`;
+    const count = (replacedCount ?? 0) + (this.earlierChoice === "replace" ? earlier.count : 0);
+    if (count) return ` and replace ${count.toLocaleString()}`;
+    return isDoubtful(this.preview) ? " anyway" : "";
   }
 
   /** Return the first control of the first open question, or null if all are answered. */
@@ -192,7 +221,7 @@ export class TableImport {
 
   /** Wait for the preview of the last correction. Return whether the user's click still applies to that preview. */
   async mayImport() {
-    const consentedEffect = describeSideEffect(this.preview);
+    const consentedEffect = this.describeSideEffect();
     for (let awaited = null; awaited !== this.pendingPreview; ) {
       awaited = this.pendingPreview;
       await awaited;
@@ -203,45 +232,39 @@ export class TableImport {
       this.findOpenQuestion().focus();
       return false;
     }
-    return ["", consentedEffect].includes(describeSideEffect(this.preview));
+    return ["", consentedEffect].includes(this.describeSideEffect());
   }
 
   async importFile() {
     if (!(await this.mayImport())) return;
-    let addedCount = 0;
-    let removedCount = 0;
-    let mayDelete = true;
     let hasStarted = false;
-    this.controls.inert = true;
+    this.setRunning(true);
     const askBeforeLeaving = event => event.preventDefault();
     window.addEventListener("beforeunload", askBeforeLeaving);
     try {
       this.status.show("Reading…");
       const announcedRemovals = this.preview.comparison?.removed.length;
       const announcedReplacements = this.preview.replacedCount;
-      const preview = await loadPreview(this.file, this.corrections, true);
+      const announcedEarlierCount = this.preview.earlier.count;
+      const preview = await loadPreview(this.file, this.earlierImports, this.corrections, true);
       this.showPreview(preview);
       this.status.show("");
       if (!preview.updates || this.findOpenQuestion()) return;
       if (preview.comparison?.removed.length > announcedRemovals)
         throw new Error("The register has changed in the meantime. Check what will be removed, and import again.");
-      if (preview.replacedCount > announcedReplacements)
+      const replacesEarlier = this.earlierChoice === "replace";
+      if (
+        preview.replacedCount > announcedReplacements ||
+        (replacesEarlier && preview.earlier.count > announcedEarlierCount)
+      )
         throw new Error("The readings have changed in the meantime. Check what will be replaced, and import again.");
+      if (replacesEarlier) await this.earlierImports.remove(preview.earlier);
       hasStarted = true;
-      for (const [index, update] of preview.updates.entries()) {
-        this.status.show(`Importing… ${Math.round((100 * index) / preview.updates.length)}%`);
-        const removal = preview.removals?.[index];
-        let counts = removal && mayDelete ? await sendIfPermitted(`${removal} ;\n${update}`) : null;
-        if (removal && !counts) mayDelete = false;
-        counts ??= await sendUpdate(update);
-        addedCount += counts.added ?? 0;
-        if (removal) removedCount += counts.removed ?? 0;
-      }
-      let effect = addedCount ? pluralize(addedCount, "new triple") + COUNT_REMARK : "no new triples";
-      if (removedCount) effect += `, which replace ${pluralize(removedCount, "triple")} with other values`;
-      if (!mayDelete) effect += ". You may only add data, so any other values of these readings remain";
-      if (preview.comparison || preview.replacedCount)
-        this.showPreview({ ...preview, comparison: null, replacedCount: 0 });
+      if (preview.values)
+        this.earlierImports.remember(this.corrections, replacesEarlier ? preview.earlier.entries : []);
+      let effect = await this.sendUpdates(preview);
+      if (replacesEarlier) effect += ". The readings of the earlier import are removed";
+      this.showPreview({ ...preview, comparison: null, replacedCount: 0, earlier: { ...preview.earlier, count: 0 } });
       this.status.show(`${describeCount(preview)} imported: ${effect}.`);
       this.setImported(true);
       this.viewButton.focus();
@@ -250,11 +273,36 @@ export class TableImport {
       this.status.show(error.message + remark, true);
     } finally {
       window.removeEventListener("beforeunload", askBeforeLeaving);
-      this.controls.inert = false;
+      this.setRunning(false);
       this.preview.updates = null;
       this.preview.removals = null;
     }
     this.onImported();
+  }
+
+  /** Send the updates of a preview, and return a description of their effect. */
+  async sendUpdates({ updates, removals }) {
+    let addedCount = 0;
+    let removedCount = 0;
+    let mayDelete = true;
+    for (const [index, update] of updates.entries()) {
+      this.status.show(`Importing… ${Math.round((100 * index) / updates.length)}%`);
+      const removal = removals?.[index];
+      let counts = removal && mayDelete ? await sendIfPermitted(`${removal} ;\n${update}`) : null;
+      if (removal && !counts) mayDelete = false;
+      counts ??= await sendUpdate(update);
+      addedCount += counts.added ?? 0;
+      if (removal) removedCount += counts.removed ?? 0;
+    }
+    let effect = addedCount ? pluralize(addedCount, "new triple") + COUNT_REMARK : "no new triples";
+    if (removedCount) effect += `, and ${pluralize(removedCount, "outdated triple")} removed`;
+    return mayDelete ? effect : `${effect}. You may only add data, so any other values of these readings remain`;
+  }
+
+  /** Lock the form during an import. The card cannot be closed then, because it reports how the import ends. */
+  setRunning(isRunning) {
+    this.controls.inert = isRunning;
+    this.element.querySelector("[aria-label=Close]").disabled = isRunning;
   }
 
   setImported(isImported) {
@@ -274,27 +322,34 @@ export class TableImport {
   }
 }
 
-/** Fetch a file's preview, with a register's `comparison` with the broker's data, or the counts of stored readings. */
-async function loadPreview(file, corrections, withUpdates, signal) {
+/**
+ * Fetch a file's preview, with the comparison with its `earlier` imports, and with a register's `comparison` with the
+ * broker's data or the counts of stored readings.
+ */
+async function loadPreview(file, earlierImports, corrections, withUpdates, signal) {
   const preview = await previewFile(file, corrections, withUpdates, signal);
+  const canImport = Boolean(preview.values ?? preview.things);
+  preview.earlier = canImport
+    ? await earlierImports.compare(preview, corrections, signal)
+    : { count: 0, sensorNames: [] };
   if (preview.replacement_queries) {
-    const replacedCount = await countStoredReadings(preview.replacement_queries, signal);
-    return { ...preview, replacedCount, otherReadingCount: await countStoredReadings(preview.sensor_queries, signal) };
+    preview.replacedCount = await countStoredReadings(preview.replacement_queries, signal);
+    preview.otherReadingCount = await countStoredReadings(preview.sensor_queries, signal);
   }
-  return preview.members_query ? { ...preview, comparison: await compareWithBroker(preview, signal) } : preview;
+  if (preview.members_query) preview.comparison = await compareWithBroker(preview, signal);
+  return preview;
+}
+
+/** List the answers to the doubt about a workbook's sheet or a JSON file's list, with their corrections as JSON. */
+function listTables(doubt) {
+  const answers = [{ corrections: {}, meaning: "Not chosen" }, ...(doubt?.answers ?? [])];
+  return answers.map(({ corrections, meaning }) => [JSON.stringify(corrections), meaning]);
 }
 
 const countItems = preview => preview.things?.length ?? preview.readings ?? 0;
 const describeCount = preview => pluralize(countItems(preview), preview.kind === "register" ? "thing" : "reading");
 const isDoubtful = ({ warning, comparison, replacedCount }) =>
   Boolean(warning || replacedCount || comparison?.removed.length || comparison?.shared.length);
-
-/** Return the end of the import button's text, to which a click consents. */
-function describeSideEffect(preview) {
-  if (preview.comparison?.removed.length) return ` and remove ${preview.comparison.removed.length}`;
-  if (preview.replacedCount) return ` and replace ${preview.replacedCount.toLocaleString()}`;
-  return isDoubtful(preview) ? " anyway" : "";
-}
 
 function createCard(title, onClose, ...content) {
   const close = () => {
