@@ -1,13 +1,14 @@
 """Doubts: open questions whose answers can change a stored value, time, unit or series. A doubt stops an import.
 
-A *guess* only proposes a name, or says what a draft has left out. A doubt has two readings that the file does not tell
-apart, or is a contradiction between a file and its mapping. Doubts arise in three places:
+A *guess* only proposes a name, a unit or a datatype. A choice that drops, merges or moves readings is a doubt unless
+the file proves it, and so is a contradiction between a file and its mapping. Doubts arise in these places:
 
 - A draft marks a line of its mapping with `# doubt:` (`short_mapping/draft_doubts.py`). The user settles that doubt by
   removing the mark, or by drafting again with an option.
 - Both engines compare the start of each CSV file with the mapping (`sources/file_doubts.py`).
 - The result can contradict itself, which this module checks.
 - A sensor whose name a draft has guessed can already have the readings of another file.
+- The same file can have stored its readings with another mapping (`clients/commands/historic/earlier_imports.py`).
 
 Each message names the doubt, shows both readings, and says what settles it.
 """
@@ -17,6 +18,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Final
 
 from .conflicts import ValueConflicts
@@ -53,6 +55,13 @@ def find_marked_doubts(mapping_text: str, file_name: str) -> tuple[str, ...]:
         for number, line in enumerate(mapping_text.split("\n"), start=1)
         if (match := _MARKED_LINE_REGEX.fullmatch(line.strip()))
     )
+
+
+def describe_unchecked_guesses(mapping_file: Path) -> tuple[str, ...]:
+    """Return a note for the load report if a mapping still has lines that its draft marked as guesses."""
+    if mapping_file.suffix.lower() == ".toml" and "  # guess: " in mapping_file.read_text("utf-8", "replace"):
+        return (f"{mapping_file.name} still has guesses: check each line marked `# guess:`",)
+    return ()
 
 
 def find_guessed_sensor(mapping_text: str, base_iri: str) -> str:

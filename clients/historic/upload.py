@@ -26,7 +26,7 @@ from triplewire.clients.historic.short_mapping.corrections import DraftCorrectio
 from triplewire.clients.historic.short_mapping.drafting import draft_mapping
 from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_mapping
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft, draft_register
-from triplewire.clients.historic.sources.spreadsheets import list_filled_sheets
+from triplewire.clients.historic.sources.spreadsheets import list_table_sheets
 
 from .errors import HistoryError
 from .lexical import SOSA_SIMPLE_RESULT
@@ -60,7 +60,7 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
     values = tomllib.loads(draft.text)
     response: dict[str, Any] = {
         "kind": "readings",
-        "sheets": list_filled_sheets(path),
+        "sheets": list_table_sheets(path),
         **describe_draft(draft, corrections),
     }
     if draft.key.times is None and not corrections.kind:
@@ -103,7 +103,7 @@ def _preview_register(
 ) -> dict[str, Any]:
     response: dict[str, Any] = {
         "kind": "register",
-        "sheets": list_filled_sheets(path),
+        "sheets": list_table_sheets(path),
         **describe_draft(draft, corrections),
     }
     try:

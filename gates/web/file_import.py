@@ -19,7 +19,7 @@ broker reads up to four files at a time, each for up to 90 seconds. A file witho
 The response has these members:
 
 - `kind`: `readings` or `register`.
-- `sheets`: The names of a workbook's sheets.
+- `sheets`: The names of a workbook's sheets that have a table.
 - `mapping`, `settings`, `guesses`: The draft as TOML, its choices, and the choices that are not certain.
 - `doubts`: The open questions, each with `answers` whose `corrections` settle it. Until then there are no updates. The
   question about roles also has `columns`, each with its `name`, `examples` and `role`. It stays open while the

@@ -128,7 +128,7 @@ class _LocalSample(click.Path):
     "--drop-flagged/--keep-flagged",
     "drops_invalid_rows",
     default=None,
-    help="Whether to leave out the rows with a negative flag of validity, or a register's last row of sums.",
+    help="Whether to leave out the rows with a negative flag of validity.",
 )
 @click.option("--multiline/--no-multiline", default=None, help="Whether quoted cells have line breaks.  [detected]")
 @click.option("--encoding", metavar="NAME", help="Encoding of the file, such as UTF-8 or windows-1250.  [detected]")

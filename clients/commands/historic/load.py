@@ -17,7 +17,7 @@ from uuid import uuid4
 import click
 
 from triplewire.clients.commands.help import SectionedCommand, format_examples
-from triplewire.clients.historic.doubts import find_guessed_sensor
+from triplewire.clients.historic.doubts import describe_unchecked_guesses, find_guessed_sensor
 from triplewire.clients.historic.errors import MappingError, SparkRequired
 from triplewire.clients.historic.input_size import estimate_value_count
 from triplewire.clients.historic.loading.import_log import ImportOrigin
@@ -42,7 +42,6 @@ from triplewire.clients.historic.plain.run import MAX_VALUES, run_mapping_withou
 from triplewire.clients.historic.plan import ConstantTerm, MappingPlan, TermMap, TermType, override_source_paths
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.register import find_register_iri
-from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses
 from triplewire.clients.prefixes import escape_control_characters
 
 from .backfill import HistoryDestination

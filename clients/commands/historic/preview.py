@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from triplewire.clients.historic.doubts import find_result_doubts
+from triplewire.clients.historic.doubts import describe_unchecked_guesses, find_result_doubts
 from triplewire.clients.historic.errors import HistoryError, SparkRequired
 from triplewire.clients.historic.plain.evaluation import Quad, format_quad
 from triplewire.clients.historic.plain.preview import (
@@ -26,7 +26,6 @@ from triplewire.clients.historic.reading_table import (
     describe_reading_count,
 )
 from triplewire.clients.historic.register import Register, find_register_iri
-from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses
 from triplewire.clients.prefixes import escape_control_characters
 
 from .doubts import announce_doubts

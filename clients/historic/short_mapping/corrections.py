@@ -66,7 +66,7 @@ class DraftCorrections:
         decimal: The decimal mark of numbers such as 1.012, in which the other mark separates thousands.
         missing_values: The numbers and words that mean "no value" in all columns. All others are readings.
         is_code_missing: For each number or word that the draft suspects, whether it means "no value" there.
-        drops_invalid_rows: Whether to leave out the rows with a negative flag of validity, or a register's row of sums.
+        drops_invalid_rows: Whether to leave out the rows that have a negative flag of validity.
         records: The JSONPath of the list to read, if a JSON file has several.
         zone_column: The column that has the zone of each time.
         repeated_hour: Which occurrence a time in the hour that repeats in autumn means, if the rows do not tell.

@@ -15,7 +15,7 @@ from triplewire.clients.historic.errors import MappingError
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping, may_select_by_position
 from triplewire.clients.historic.sources.csv_text import WINDOWS_1252
 from triplewire.clients.historic.sources.header_check import read_decisive_labels
-from triplewire.clients.historic.sources.spreadsheets import ALL_SHEETS, list_filled_sheets
+from triplewire.clients.historic.sources.spreadsheets import ALL_SHEETS, list_table_sheets
 
 from .cell_kinds import has_time_cell
 from .corrections import DraftCorrections
@@ -69,7 +69,7 @@ def draft_source_section(sheet: CsvSample, path: Path, corrections: DraftCorrect
     if corrections.sheets:
         names = ", ".join(map(to_toml_string, corrections.sheets))
         lines.append(f"sheet = [{names}]" if len(corrections.sheets) > 1 else f"sheet = {names}")
-    elif len(titles := list_filled_sheets(path)) > 1:
+    elif len(titles := list_table_sheets(path)) > 1:
         meanings = {title: f"the sheet {title!r}" for title in titles} | {ALL_SHEETS: "all visible sheets"}
         answers = tuple(Answer(meaning, {"sheets": (name,)}, ("--sheet", name)) for name, meaning in meanings.items())
         lines[1] = marker.mark(lines[1], Doubt(TABLE_SUBJECT, "the data to import can be in", answers))
@@ -80,11 +80,9 @@ def draft_source_section(sheet: CsvSample, path: Path, corrections: DraftCorrect
     lines += _draft_csv_encoding(sheet, corrections, marker)
     if not sheet.has_header:
         names = ", ".join(map(to_toml_string, sheet.column_names))
-        reason = (
-            "put together from the lines above the data"
-            if sheet.has_rebuilt_header
-            else "no header was found: choose the names"
-        )
+        reason = "no header was found: choose the names"
+        if sheet.has_rebuilt_header:
+            reason = "put together from the lines above the data"
         lines += ["header = false", mark_guess(f"columns = [{names}]", reason)]
         if sheet.lines_above_data:
             lines.append(mark_guess(f"skip = {len(sheet.lines_above_data)}", "these lines precede the data"))
@@ -102,20 +100,6 @@ def _doubt_line_breaks(sheet: CsvSample) -> Doubt | None:
             )
             return Doubt("line breaks", f"the line {line.strip()!r:.60} can be", answers)
     return None
-
-
-def draft_dropped_rows(
-    column: str, values: Sequence[str], meaning: str, corrections: DraftCorrections, marker: DoubtMarker
-) -> list[str]:
-    """Draft `drop` for the rows with some values in TOML. Until the user has said what such a row is, it is a doubt."""
-    setting = f"drop = {{ {to_toml_string(column)} = [{', '.join(values)}] }}"
-    if corrections.drops_invalid_rows is not None:
-        return [setting] if corrections.drops_invalid_rows else []
-    answers = (
-        Answer(meaning, {"drops_invalid_rows": True}, ("--drop-flagged",)),
-        Answer("a row to import", {"drops_invalid_rows": False}, ("--keep-flagged",)),
-    )
-    return [marker.mark(setting, Doubt("validity", f"a row with {values[0]} in {column!r} can be", answers))]
 
 
 def _draft_csv_encoding(sheet: CsvSample, corrections: DraftCorrections, marker: DoubtMarker) -> list[str]:
@@ -183,13 +167,8 @@ def _draft_record_settings(sheet: RecordSample, corrections: DraftCorrections, m
     ]
     if sheet.records.remark:
         lines.append(f"# guess: {sheet.records.remark}")
-    if sheet.upload_fields:
-        lines.append(f"# left out, as they describe a whole upload: {', '.join(map(repr, sheet.upload_fields))}")
     if source.encoding != "UTF-8":
         lines.append(_draft_encoding(sheet, source.encoding, corrections, marker))
-    if sheet.list_fields:
-        lines.append(f"# left out, as they are lists: {', '.join(map(repr, sheet.list_fields))}")
-    if sheet.object_fields:
-        names = ", ".join(map(repr, sheet.object_fields))
-        lines.append(f"# left out, as these fields are objects in most records: the plain values of {names}")
+    if sheet.unread_fields:
+        lines.append(f"# left out, as a row has no single value there: {', '.join(map(repr, sheet.unread_fields))}")
     return lines

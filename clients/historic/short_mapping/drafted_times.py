@@ -221,9 +221,7 @@ def complete_time_columns(
     """Return `times` with the order of day and month, and with the zone, unless the user has corrected them."""
     if corrections.time_format:
         has_zone = corrections.time_format.startswith("epoch") or "X" in corrections.time_format
-        times = replace(
-            times, format=corrections.time_format, values_include_time_zone=has_zone, has_unknown_format=False
-        )
+        times = DetectedTimeColumns(times.indexes, corrections.time_format, has_zone)
     else:
         times = _add_date_order(times, sheet, corrections.date_order)
     if times.values_include_time_zone:
@@ -346,16 +344,10 @@ def _normalize_iso_time(text: str) -> str:
 def _detect_cell_time_format(text: str) -> str | None:
     """Return the datetime pattern of one text, with `?1` and `?2` for fields that may be either day or month."""
     if text.isdigit():
-        is_date = len(text) in _DIGITS_ONLY_FORMAT_BY_LENGTH and _DIGITS_ONLY_DATE_REGEX.fullmatch(text)
+        if len(text) in _DIGITS_ONLY_FORMAT_BY_LENGTH and _DIGITS_ONLY_DATE_REGEX.fullmatch(text):
+            return _DIGITS_ONLY_FORMAT_BY_LENGTH[len(text)]
         # Epoch times since 2001 start with 1 or 2. Other long numbers are identifiers.
-        is_epoch = text[0] in "12" and len(text) in _EPOCH_FORMAT_BY_LENGTH
-        return (
-            _DIGITS_ONLY_FORMAT_BY_LENGTH[len(text)]
-            if is_date
-            else _EPOCH_FORMAT_BY_LENGTH[len(text)]
-            if is_epoch
-            else None
-        )
+        return _EPOCH_FORMAT_BY_LENGTH.get(len(text)) if text[0] in "12" else None
     for pattern, time_format in _FORMAT_BY_TEXT_PATTERN.items():
         if re.fullmatch(pattern, text):
             return time_format
@@ -478,10 +470,8 @@ def _add_detected_time_zone(times: DetectedTimeColumns, sheet: CsvSample) -> Det
     metadata_zone = next(
         (value for name, value in sheet.metadata_above_header if _TIME_ZONE_HEADER_REGEX.match(name)), ""
     )
-    return replace(
-        times,
-        unresolved_time_zone_text=next(filter(_ANY_ZONE_ABBREVIATION_REGEX.search, candidates), metadata_zone),
-    )
+    unresolved_text = next(filter(_ANY_ZONE_ABBREVIATION_REGEX.search, candidates), metadata_zone)
+    return replace(times, unresolved_time_zone_text=unresolved_text)
 
 
 def _parse_time_zone(text: str) -> str:

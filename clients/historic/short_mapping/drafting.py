@@ -23,17 +23,11 @@ from triplewire.clients.historic.sources.unpacked import open_unpacked_files
 
 from . import home_assistant
 from .cell_kinds import NUMBER_REGEX
-from .column_units import (
-    UNAMBIGUOUS_UNIT_SYMBOLS,
-    ColumnUnit,
-    find_column_unit,
-    guess_unit_from_column_name,
-)
+from .column_units import UNAMBIGUOUS_UNIT_SYMBOLS, ColumnUnit, find_column_unit, guess_unit_from_column_name
 from .corrections import DraftCorrections
-from .draft_doubts import Doubt, DoubtMarker
+from .draft_doubts import Answer, Doubt, DoubtMarker
 from .draft_text import (
     add_header_check,
-    draft_dropped_rows,
     draft_source_section,
     format_name_from_columns,
     format_placeholder,
@@ -63,7 +57,6 @@ _DURATION_SYMBOLS: Final = ("min", "h", "d")
 _NO_TIME_FAILURE: Final = "no column has times in a known format: name the column and its format"
 _NO_VALUES_FAILURE: Final = "no column has numbers that look like readings: choose the columns of values"
 _MAX_SERIES_WITH_UNITS: Final = 100
-_GUESSED_KEY_REGEX: Final = re.compile(r'^"?(\w+)"? = .*  # guess: ')
 _ENTITY_HEADER_REGEX: Final = re.compile(r"(?i)entity(?:[ _]?id)?")
 # HOBOware ends a header with `(LGR S/N: 1, SEN S/N: 2, LBL: north)`.
 _PROBE_LABEL_REGEX: Final = re.compile(r"\bLBL: *(\S.*)\)$")
@@ -71,7 +64,6 @@ _PROBE_SERIAL_REGEX: Final = re.compile(r"\bSEN S/N: *([^,()\s]+)")
 _ONE_LOGGER_REMARK: Final = (
     "# This mapping is for this one logger. For another one, change `sensor`, or its readings will replace these."
 )
-_TABLE_HEADER_REGEX: Final = re.compile(r"\[+([\w.]+)\]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -301,28 +293,6 @@ def _format_draft(
     return "\n".join(lines) + "\n"
 
 
-def describe_unchecked_guesses(mapping_file: Path) -> tuple[str, ...]:
-    """Return a note for the load report if a mapping still has lines that its draft marked as guesses."""
-    if mapping_file.suffix.lower() != ".toml":
-        return ()
-    keys = dict.fromkeys(_find_guessed_keys(mapping_file.read_text("utf-8", "replace")))
-    if not keys:
-        return ()
-    return (f"{mapping_file.name} still guesses {', '.join(keys)}: check each line marked `# guess:`",)
-
-
-def _find_guessed_keys(mapping_text: str) -> Iterator[str]:
-    """Yield each key that is marked as a guess, with the name of its table, as in `time.column`."""
-    prefix = ""
-    for line in mapping_text.splitlines():
-        if header := _TABLE_HEADER_REGEX.match(line):
-            prefix = f"{header[1]}."
-        elif prefix == "entities.names." and "  # guess: " in line:
-            yield "entities.names"
-        elif guess := _GUESSED_KEY_REGEX.match(line):
-            yield prefix + guess[1]
-
-
 def _draft_row_filter(
     sheet: CsvSample, roles: ColumnRoles, corrections: DraftCorrections, marker: DoubtMarker
 ) -> list[str]:
@@ -334,7 +304,12 @@ def _draft_row_filter(
         flags = sheet.distinct_column_cells(index)
         negative = [flag for flag in flags if re.fullmatch("-[1-9][0-9]*", flag)]
         if name.casefold().startswith("valid") and 0 < len(negative) < len(flags):
-            return draft_dropped_rows(name, negative, "an invalid row", corrections, marker)
+            setting = f"drop = {{ {to_toml_string(name)} = [{', '.join(negative)}] }}"
+            if corrections.drops_invalid_rows is not None:
+                return [setting] if corrections.drops_invalid_rows else []
+            invalid = Answer("invalid", {"drops_invalid_rows": True}, ("--drop-flagged",))
+            answers = (invalid, Answer("valid", {"drops_invalid_rows": False}, ("--keep-flagged",)))
+            return [marker.mark(setting, Doubt("validity", f"a row with {negative[0]} in {name!r} can be", answers))]
     return []
 
 
@@ -344,10 +319,8 @@ def _draft_sensor_setting(
     """Draft the `sensor` setting, unless each column of values is a sensor."""
     if sensor.constant:
         name = to_toml_string("sensor/" + encode_template_value(sensor.constant, PercentEncoding.IRI))
-        return [
-            _ONE_LOGGER_REMARK,
-            mark_guess(f"sensor = {name}", "" if corrections.sensor_name else GUESSED_SENSOR_REASON),
-        ]
+        reason = "" if corrections.sensor_name else GUESSED_SENSOR_REASON
+        return [_ONE_LOGGER_REMARK, mark_guess(f"sensor = {name}", reason)]
     separator = corrections.sensor_separator
     if sensor.uses_file_names and roles.sensor_columns:
         template = separator.join(map(format_placeholder, corrections.sensor_columns or ()))

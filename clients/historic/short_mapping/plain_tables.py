@@ -15,6 +15,8 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
+from triplewire.broker.values.listings import shorten_listing
+from triplewire.clients.historic.clocks import read_clock
 from triplewire.clients.historic.conflicts import recurs_in_turn
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, TITLE_FIELD, TimeFormat
 
@@ -22,7 +24,7 @@ from .cell_kinds import NUMBER_REGEX
 from .column_units import find_column_unit
 from .corrections import DraftCorrections
 from .draft_doubts import ROLES_SUBJECT, Answer, Doubt, ProposedColumn
-from .drafted_times import detect_format_of_columns, has_only_dates, may_have_other_epoch
+from .drafted_times import DetectedTimeColumns, detect_format_of_columns, has_only_dates, may_have_other_epoch
 from .id_columns import (
     find_iri_column,
     is_device_header,
@@ -37,7 +39,7 @@ from .roles import QUANTITY_HEADER_REGEX, VALUE_HEADER_REGEX, count_distinct_row
 from .row_keys import RowKey, list_value_named_columns
 from .sensor_names import SensorNames
 from .sheet import CsvSample
-from .time_settings import find_time_example, read_time
+from .time_settings import find_time_example
 
 _TIME_FIELD_HEADER_REGEX: Final = re.compile(
     r"ms|msecs?|(?:milli|micro|nano) ?sec\w*|millis|nanos|secs?|seconds?|minutes?|hours?|doy"
@@ -69,12 +71,12 @@ class _Table:
     def explain_why_not_plain(self, sensor: SensorNames) -> Iterator[str]:
         """Yield the reasons why the roles need the user's confirmation. A plain table has none."""
         corrections = self._corrections
-        times = self._key.times.indexes if self._key.times else ()
+        times = self._key.times
         other_times = [index for index in self._key.other_time_columns if index in self._left_out]
         if not times or not self._roles.value_columns:
             yield "no column seems to have values" if times else "no column seems to have the times"
-        if not corrections.time_columns:
-            yield from self._check_times(other_times)
+        if times and not corrections.time_columns:
+            yield from self._check_times(times, other_times)
         if corrections.sensor_columns is None:
             yield from self._check_sensor(sensor)
         if corrections.quantity_columns is None:
@@ -89,10 +91,7 @@ class _Table:
         if varying and None in (corrections.value_columns, corrections.sensor_columns):
             yield f"{self._quote(varying)} would be left out, although the rows may differ there"
 
-    def _check_times(self, other_indexes: Sequence[int]) -> Iterator[str]:
-        times = self._key.times
-        if times is None:
-            return
+    def _check_times(self, times: DetectedTimeColumns, other_indexes: Sequence[int]) -> Iterator[str]:
         if other_indexes:
             yield f"there are also times in {self._quote(other_indexes)}"
         if len(times.indexes) == 2 and abs(times.indexes[0] - times.indexes[1]) > 1:
@@ -102,7 +101,7 @@ class _Table:
         for each in (times, *(detect_format_of_columns(self._sheet, (index,)) for index in other_indexes)):
             if may_have_other_epoch(each, self._labels[each.indexes[0]]) and not self._corrections.time_format:
                 text = find_time_example(self._sheet, each.indexes)
-                if time := read_time(text, TimeFormat((each.format,))):
+                if time := read_clock(text, TimeFormat((each.format,))):
                     yield f"{text} in {self._quote(each.indexes)} is {time:%Y-%m-%d %H:%M} UTC if it is a Unix time"
 
     def _check_sensor(self, sensor: SensorNames) -> Iterator[str]:
@@ -135,10 +134,9 @@ class _Table:
 
     def _may_name_quantities(self, index: int) -> bool:
         """Return whether a column has a cell such as `temp`, and nothing else says what the values measure."""
-        is_unsaid = not self._roles.quantity_columns and {*self._roles.value_columns} <= {
-            *list_value_named_columns(self._sheet)
-        }
-        return is_unsaid and any(_QUANTITY_NAME_REGEX.fullmatch(split_header(cell)) for cell in self._cells(index))
+        if self._roles.quantity_columns or set(self._roles.value_columns) - set(list_value_named_columns(self._sheet)):
+            return False
+        return any(_QUANTITY_NAME_REGEX.fullmatch(split_header(cell)) for cell in self._cells(index))
 
     def _check_quantity(self) -> Iterator[str]:
         columns, values = self._roles.quantity_columns, self._roles.value_columns
@@ -168,9 +166,8 @@ class _Table:
             yield f"the numbers in {self._quote(doubtful)} may be IDs, codes, places or a part of the time"
         elif generic and not self._roles.quantity_columns and (len(values) > 1 or self._left_out):
             yield f"another column may say what {self._quote(generic)} measures"
-        sheet = self._sheet
-        if isinstance(sheet, RecordSample) and (names := sheet.list_fields + sheet.object_fields + sheet.upload_fields):
-            yield f"the fields {_quote_names(names)} are left out"
+        if isinstance(self._sheet, RecordSample) and self._sheet.unread_fields:
+            yield f"the fields {_quote_names(self._sheet.unread_fields)} are left out"
 
     def _may_be_no_reading(self, index: int) -> bool:
         label, cells, times = self._labels[index], self._cells(index), self._key.times
@@ -209,8 +206,7 @@ class _Table:
 
 
 def _quote_names(names: Sequence[str]) -> str:
-    text = ", ".join(map(repr, names[:_MAX_QUOTED_NAMES]))
-    return f"{text} and {len(names) - _MAX_QUOTED_NAMES} more" if len(names) > _MAX_QUOTED_NAMES else text
+    return ", ".join(shorten_listing(list(map(repr, names)), _MAX_QUOTED_NAMES))
 
 
 def doubt_roles(sheet: CsvSample, key: RowKey, sensor: SensorNames, corrections: DraftCorrections) -> Doubt | None:

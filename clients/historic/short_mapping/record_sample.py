@@ -70,6 +70,11 @@ class RecordSample(CsvSample):
     upload_fields: tuple[str, ...] = ()
 
     @property
+    def unread_fields(self) -> tuple[str, ...]:
+        """All fields that are not columns."""
+        return self.list_fields + self.object_fields + self.upload_fields
+
+    @property
     def value_member_columns(self) -> tuple[int, ...]:
         """The columns whose path ends with `value`."""
         return tuple(index for index, path in enumerate(self.paths) if _is_value_member(path))

@@ -27,7 +27,6 @@ from .sheet import CsvSample
 _MAX_DEPTH: Final = 10
 _MAX_INSPECTED_RECORDS: Final = 50
 _MAX_SEARCHED_MEMBERS: Final = 100
-_MAX_LISTED_NAMES: Final = 4
 _WEIGHT_WITH_TIMES: Final = 20
 # The time of a whole document often only says when it was made.
 _WEIGHT_OF_DOCUMENT_WITH_TIME: Final = 3
@@ -65,9 +64,7 @@ def find_records(documents: Sequence[Any], chosen_path: str = "") -> RecordList 
     best = max(candidates, key=lambda candidate: candidate.score, default=None)
     if best is None:
         return None
-    others = [
-        other for other in candidates if other.has_times and other.iterator != best.iterator[: len(other.iterator)]
-    ]
+    others = [each for each in candidates if each.has_times and each.iterator != best.iterator[: len(each.iterator)]]
     by_path = {format_json_path(candidate.iterator): candidate for candidate in (best, *others)}
     best = replace(by_path.get(chosen_path, best), choices=tuple(by_path))
     if best.iterator and not best.has_times and any(candidate.has_times for candidate in candidates):
@@ -167,7 +164,7 @@ def _rate_unreadable_layout(objects: list[dict[str, Any]], path: JsonPathSegment
         if len(names) < 2:
             return None
         value_count = len(objects) * len(names) * length
-        layout = f"{place} has a parallel list for each column ({_list_names(names)})"
+        layout = f"{place} has a parallel list for each column, such as {names[0]!r:.80} and {names[1]!r:.80}"
     obstacle = (
         f"{layout}, which a mapping cannot read: export the data as CSV, or as a list with an object for each time"
     )
@@ -191,8 +188,3 @@ def _find_index_names(owner: dict[str, Any]) -> tuple[str, ...]:
         if isinstance(names, list) and all(isinstance(name, str) for name in names):
             return tuple(names)
     return ()
-
-
-def _list_names(names: Sequence[str]) -> str:
-    text = ", ".join(repr(name[:80])[1:-1] for name in names[:_MAX_LISTED_NAMES])
-    return f"{text}, ..." if len(names) > _MAX_LISTED_NAMES else text

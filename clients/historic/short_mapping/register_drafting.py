@@ -21,7 +21,6 @@ from .corrections import DraftCorrections
 from .draft_doubts import Doubt, DoubtMarker, DraftLine
 from .draft_text import (
     add_header_check,
-    draft_dropped_rows,
     draft_source_section,
     format_name_from_columns,
     format_placeholder,
@@ -119,7 +118,7 @@ def _build_draft(table: CsvSample, path: Path, corrections: DraftCorrections) ->
         mark_guess(f"register = {to_toml_string('register/' + _encode(register_name))}", kind_doubt),
         "",
         *draft_source_section(table, path, corrections, marker),
-        *_draft_total_filter(columns[id_indexes[0]], corrections, marker),
+        *_draft_total_filter(columns[id_indexes[0]]),
         "",
         "[[description]]",
         mark_guess(_draft_subject(table, id_indexes, iri_prefix, corrections.sensor_separator), id_doubt),
@@ -179,12 +178,13 @@ def _guess_class_name(id_words: str, file_name: str) -> str:
     return re.sub(r"(?<![su])s$", "", re.sub(r"ies$", "y", noun)).title()
 
 
-def _draft_total_filter(id_column: RegisterColumn, corrections: DraftCorrections, marker: DoubtMarker) -> list[str]:
+def _draft_total_filter(id_column: RegisterColumn) -> list[str]:
     """Draft `drop` for a row of sums at the end of a spreadsheet."""
     last_id = id_column.values[-1] if id_column.values else ""
     if not re.fullmatch(r"(?i)(?:grand )?totals?:?|sum(?:me)?:?|gesamt:?", last_id):
         return []
-    return draft_dropped_rows(id_column.name, [to_toml_string(last_id)], "a row of sums", corrections, marker)
+    line = f"drop = {{ {to_toml_string(id_column.name)} = [{to_toml_string(last_id)}] }}"
+    return [mark_guess(line, "the last row has sums")]
 
 
 def _draft_subject(table: CsvSample, id_indexes: Sequence[int], iri_prefix: str, separator: str) -> str:
@@ -249,9 +249,9 @@ def _draft_properties(
             continue
         settings = [DraftLine(f'datatype = "{"string" if column.role in SINGLE_ROLES else column.role}"')]
         if (column_times := times.get(column.index)) is not None:
-            settings += draft_time_format(table, column_times, corrections, marker, is_register=True)
+            settings += draft_time_format(column_times, corrections, marker, is_recent=False)
             if column.role == "dateTime" and not column_times.values_include_time_zone:
-                settings.append(draft_constant_zone(table, column_times, corrections, marker))
+                settings.append(draft_constant_zone(table, column_times, marker))
         elif column.role in NUMERIC_ROLES:
             settings += _draft_number_settings(table, column, numbers)
         lines.append(_join_settings(key, column, settings))

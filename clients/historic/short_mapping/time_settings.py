@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from datetime import UTC, datetime
+from datetime import UTC
 from typing import Final
 from zoneinfo import ZoneInfo
 
@@ -35,7 +35,7 @@ def draft_time_section(
     else:
         setting = f"template = {to_toml_string(' '.join(map(format_placeholder, names)))}"
     lines = ["[time]", setting]
-    lines += map(DraftLine.format, draft_time_format(sheet, times, corrections, marker))
+    lines += map(DraftLine.format, draft_time_format(times, corrections, marker, is_recent=_is_recent(sheet, times)))
     if times.has_unknown_format:
         lines.append("# guess: the times are in ISO 8601, although no known format fits most of them")
     if times.zone_column is not None:
@@ -48,22 +48,32 @@ def draft_time_section(
         lines += _draft_zone_column(name, times, marker, None if corrections.zone_column else doubt)
     elif times.zone_key:
         lines += _draft_zone_column(times.zone_key, times, marker, None)
+    elif times.zone and not corrections.zone and TITLE_FIELD in sheet.column_names:
+        answer = Answer(f"in {times.zone} too", {"zone": times.zone}, (f"--zone={times.zone}",))
+        doubt = Doubt(ZONE_SUBJECT, "only the first table's zone is read, and the other tables can be", (answer,))
+        lines.append(marker.mark(f"zone = {to_toml_string(times.zone)}", doubt))
     elif not times.values_include_time_zone:
-        lines.append(draft_constant_zone(sheet, times, corrections, marker).format())
+        lines.append(draft_constant_zone(sheet, times, marker).format())
     if corrections.repeated_hour:
         lines.append(f'repeated_hour = "{corrections.repeated_hour}"')
     return lines
 
 
+def _is_recent(sheet: CsvSample, times: DetectedTimeColumns) -> bool:
+    """Return whether neither the first nor the last row seems to be from the last century."""
+    time_format = TimeFormat((times.format,), first_year=choose_first_year())
+    texts = (
+        " ".join(row[index].strip() for index in times.indexes) for row in sheet.all_rows[:1] + sheet.all_rows[-1:]
+    )
+    with suppress(SparkRequired):
+        return all(clock.year >= 2000 for text in texts if (clock := read_clock(text, time_format)))
+    return False
+
+
 def draft_time_format(
-    sheet: CsvSample,
-    times: DetectedTimeColumns,
-    corrections: DraftCorrections,
-    marker: DoubtMarker,
-    *,
-    is_register: bool = False,
+    times: DetectedTimeColumns, corrections: DraftCorrections, marker: DoubtMarker, *, is_recent: bool
 ) -> list[DraftLine]:
-    """Draft `formats` and `first_year`, unless the times are in ISO 8601."""
+    """Draft `formats` and `first_year`, except for ISO 8601. The century is a doubt unless the times are recent."""
     if not times.format:
         return []
     setting = f"formats = [{', '.join(map(to_toml_string, filter(None, (times.format, times.midnight_format))))}]"
@@ -74,10 +84,7 @@ def draft_time_format(
     setting = f"first_year = {year}"
     if corrections.first_year:
         return [*lines, DraftLine(setting)]
-    # Readings are recent, unless they seem to be from the last century. The dates of a register can lie far ahead.
-    texts = (" ".join(row[index].strip() for index in times.indexes) for row in (sheet.all_rows[0], sheet.all_rows[-1]))
-    clocks = (read_time(text, TimeFormat((times.format,), first_year=year)) for text in texts)
-    if not is_register and all(clock.year >= 2000 for clock in clocks if clock):
+    if is_recent:
         return [*lines, DraftLine(setting, f"the two-digit years are between {year} and {year + 99}")]
     answers = tuple(
         Answer(f"from {first} to {first + 99}", {"first_year": first}, ("--first-year", str(first)))
@@ -86,15 +93,10 @@ def draft_time_format(
     return [*lines, marker.build_line(setting, Doubt("century", "the two-digit years can be", answers))]
 
 
-def draft_constant_zone(
-    sheet: CsvSample, times: DetectedTimeColumns, corrections: DraftCorrections, marker: DoubtMarker
-) -> DraftLine:
+def draft_constant_zone(sheet: CsvSample, times: DetectedTimeColumns, marker: DoubtMarker) -> DraftLine:
     """Draft `zone` for times without an offset. UTC stands in for an unknown zone, so that a preview is possible."""
     if times.zone:
-        answer = Answer(f"in {times.zone} too", {"zone": times.zone}, (f"--zone={times.zone}",))
-        doubt = Doubt(ZONE_SUBJECT, "only the first table's zone is read, and the other tables can be", (answer,))
-        is_open = TITLE_FIELD in sheet.column_names and not corrections.zone
-        return marker.build_line(f"zone = {to_toml_string(times.zone)}", doubt if is_open else None)
+        return DraftLine(f"zone = {to_toml_string(times.zone)}")
     remark = ""
     if times.unresolved_time_zone_text:
         remark = f", and only says {times.unresolved_time_zone_text!r:.80}"
@@ -102,8 +104,8 @@ def draft_constant_zone(
         remark = ", unless it does so above the table"
     text = find_time_example(sheet, times.indexes)
     in_utc, in_other_zone = "in UTC", f"in another zone, such as {_EXAMPLE_ZONE}"
-    with suppress(OverflowError):
-        if clock := read_time(text, TimeFormat((times.format,) if times.format else ())):
+    with suppress(SparkRequired, OverflowError):
+        if clock := read_clock(text, TimeFormat((times.format,) if times.format else ())):
             other_time = clock.replace(tzinfo=ZoneInfo(_EXAMPLE_ZONE)).astimezone(UTC)
             in_utc, in_other_zone = f"{clock:%H:%M} UTC", f"{other_time:%H:%M} UTC, as in {_EXAMPLE_ZONE}"
     answers = tuple(
@@ -112,13 +114,6 @@ def draft_constant_zone(
     )
     question = f"the file does not state its time zone{remark}, so {text!r:.60} can be"
     return marker.build_line('zone = "UTC"', Doubt(ZONE_SUBJECT, question, answers))
-
-
-def read_time(text: str, time_format: TimeFormat) -> datetime | None:
-    """Parse a time. Return None if it is invalid, or only Spark can read its format."""
-    with suppress(SparkRequired):
-        return read_clock(text, time_format)
-    return None
 
 
 def find_time_example(sheet: CsvSample, indexes: Sequence[int]) -> str:

@@ -44,6 +44,10 @@ class Workbook:
             sheet.reset_dimensions()  # Some programs state a wrong size, which would cut off rows.
         self.filled_sheets: list[str] = [sheet.title for sheet in formulas.worksheets if _has_values(sheet)]
 
+    def has_table(self, title: str) -> bool:
+        """Return whether any row of a sheet has several values, unlike the lines of a note."""
+        return any(sum(value is not None for value in row) > 1 for row in self._formulas[title].values)
+
     def choose_sheets(self, choices: Sequence[str]) -> list[str]:
         """Return the titles of the filled sheets that a source's `sheet` selects, in the workbook's order.
 
@@ -98,10 +102,10 @@ def open_workbook(content: bytes, name: str) -> Iterator[Workbook]:
         raise SourceError(f"{name} is damaged, or is not a standard workbook: {UNREADABLE_WORKBOOK_ADVICE}") from error
 
 
-def list_filled_sheets(path: Path) -> list[str]:
-    """Return the titles of the sheets with values in a workbook, or in the first file of a folder if that is one.
+def list_table_sheets(path: Path) -> list[str]:
+    """Return the title of the sheet that is read by default, and then those of the other sheets with a table.
 
-    The sheet that is read by default comes first. Another kind of file gives an empty list.
+    Of a folder, only the first file counts. A file that is no workbook gives an empty list.
 
     Raises:
         SourceError: The workbook cannot be read.
@@ -110,7 +114,7 @@ def list_filled_sheets(path: Path) -> list[str]:
     if path.suffix.lower() not in SPREADSHEET_SUFFIXES or not path.is_file():
         return []
     with open_workbook(path.read_bytes(), str(path)) as workbook:
-        return list(dict.fromkeys([*workbook.choose_sheets(()), *workbook.filled_sheets]))
+        return list(dict.fromkeys([*workbook.choose_sheets(()), *filter(workbook.has_table, workbook.filled_sheets)]))
 
 
 def describe_unread_sheets(titles_by_file: Mapping[str, tuple[str, ...]]) -> list[str]:

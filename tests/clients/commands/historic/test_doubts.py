@@ -179,7 +179,7 @@ def read_last():
             "time,t,Validity\n2025-05-04T09:00Z,1.5,1\n2025-05-04T10:00Z,2.5,-1\n",
             ("--leave-out", "Validity"),
             ("--keep-flagged",),
-            ("invalid", "to import"),
+            ("invalid", "--drop-flagged"),
             ("2025-05-04T10:00:00Z", 2.5),
         ),
     ],
@@ -302,12 +302,10 @@ def test_zone_of_the_first_table_is_a_doubt_for_the_others():
     assert is_imported()
 
 
-def test_last_row_of_a_register_is_not_dropped_unasked():
-    content = "name,pumps\nShell,4\nEsso,6\nTotal,8\n"
-    draft(content, "--as", "register")
-    assert not is_imported()
-    draft(content, "--as", "register", "--keep-flagged")
-    assert any("Total" in quad[0] for quad in preview_files(read_mapping(Path("m.toml"))).quads)
+def test_sheet_of_notes_beside_the_readings_is_no_doubt():
+    write_sheets(Path("a.xlsx"), {"May": [["time", "t"], ["2025-05-04T09:00Z", 1.5]], "Notes": [["By Ann"], ["2025"]]})
+    assert cli.run(["import", "draft", "a.xlsx", "--out", "m.toml"]) == 0
+    assert is_imported()
 
 
 def test_depths_at_the_same_times_are_suggested_as_a_part_of_the_sensor(capsys):

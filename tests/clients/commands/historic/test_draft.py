@@ -19,7 +19,7 @@ READINGS = "time,place_of_it,temp,rh\n2024-07-01 12:00,lab,21.5,40\n2024-07-01 1
 STATED = "Site: North\nUTC offset: +01:00\n\ntime,temp,note\n2024-07-01 12:00,21.5,\n2024-07-01 13:00,22.5,\n"
 REGISTER = "station_id,name,installed,docks\n007,Harbour,2020-05-04 10:30,30\n008,Park,2021-06-14 11:00,18\n"
 SURVEY = "Gebaeude,time,area\nNord,2024-07-01 12:00,21.5\nSued,2024-07-02 13:00,22.5\n"
-APPLIANCES = "Ger\u00e4t,time,temp,rh\nfridge,2024-07-01T12:00:03Z,4.5,40\nfreezer,2024-07-01T12:00:17Z,-18.5,41\n"
+APPLIANCES = "Appliance,time,temp,rh\nfridge,2024-07-01T12:00:03Z,4.5,40\nfreezer,2024-07-01T12:00:17Z,-18.5,41\n"
 END_OF_INPUT = "\x04"
 
 
@@ -72,7 +72,7 @@ def test_roles_are_asked_until_the_user_confirms_them():
     Path("lab.csv").write_text(APPLIANCES, "utf-8")
     assert run_on_terminal(["draft", "lab.csv", "--out", "m.toml"], ["", "", "1 sensor", ""]) == cli.EXIT_INTERRUPTED
     text = draft_on_terminal(["9 sensor", "1 device", "1 sensor", "3,4 out", "yes", "temp value", "yes"])
-    assert summarize(text) == (None, {"column": "Ger\u00e4t"}, ["temp"])
+    assert summarize(text) == (None, {"column": "Appliance"}, ["temp"])
     assert not re.search("# (?:guess|doubt):", text)
 
 

@@ -745,7 +745,7 @@ def test_undo_tells_the_default_graph_from_a_named_graph_with_the_same_readings(
 def test_import_into_a_stopped_broker_is_undone_after_its_start(site, capsys):
     for mapping in ("rome", "utc"):
         assert cli.run(["import", "a.csv", "--mapping", f"{mapping}.toml", "--no-spark", "--data", "data"]) == 0
-    warned_ids = re.findall(r"WARNING.*triplewire import undo (\w+)", capsys.readouterr().err)
+    warned_ids = re.findall(r"doubt:.*triplewire import undo (\w+)", capsys.readouterr().err)
     first_id, second_id = site.list_ids()
     assert warned_ids == [first_id]
 

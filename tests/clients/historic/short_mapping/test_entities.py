@@ -10,6 +10,7 @@ import pytest
 from support.drafts import preview_draft
 from support.spark import shared_session
 
+from triplewire.clients.historic.doubts import describe_unchecked_guesses
 from triplewire.clients.historic.errors import MappingError
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import NQuadsPartFiles
@@ -19,7 +20,7 @@ from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.run import run_mapping_without_spark
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
-from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses, draft_mapping
+from triplewire.clients.historic.short_mapping.drafting import draft_mapping
 from triplewire.clients.historic.short_mapping.live_series import LiveSeries
 from triplewire.clients.historic.short_mapping.register_drafting import draft_register
 
