@@ -259,7 +259,8 @@ def test_silent_keys_look_silent_until_they_report_again(visit, broker, town, ax
     expect_numbers(page, "Bikes now", sum(SCHOOLS))
     water_used = town.compute_use(town.now - 7 * DAY) - 48 * sum(DISTRICT_KWH_PER_HOUR)
     expect_numbers(page, "Water used", water_used)
-    expect_chart(page, "Without a limit", "Incomplete: 48 points")
+    # These are the last two days, and the 20 hours of the outage except for the three that count as a usual pause.
+    expect_chart(page, "Without a limit", f"Incomplete: {48 + 17} points")
     audit_on_desktop_and_phone(page, axe, "silent")
 
     def read_ages(title):

@@ -282,11 +282,13 @@ def test_drag_does_not_replace_the_width_that_another_editor_has_set_meanwhile(d
 
 
 def test_drag_while_the_broker_is_unreachable_says_that_nothing_was_saved(dashboard, broker):
-    start_widening(dashboard)
     dashboard.route("**/query*", lambda route: route.abort())
-    dashboard.mouse.up()
-    expect(dashboard.locator("#toast")).to_contain_text("Not saved")
-    dashboard.unroute_all(behavior="wait")
+    try:
+        start_widening(dashboard)
+        dashboard.mouse.up()
+        expect(dashboard.locator("#toast")).to_contain_text("Not saved")
+    finally:
+        dashboard.unroute_all(behavior="wait")
     expect(tile(dashboard, "a")).to_have_css("--width", "4")
     assert read_tiles(broker, "width") == [(4,)]
 

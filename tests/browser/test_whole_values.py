@@ -22,6 +22,12 @@ query = "SELECT * { ?meter <urn:kwh> ?kwh ; <urn:at> ?at }"
 key = "meter"
 value = "kwh"
 time = "at"
+
+[history.valves]
+query = "SELECT * { ?valve <urn:flow> ?flow ; <urn:at> ?at }"
+key = "valve"
+value = "flow"
+time = "at"
 """
 MONDAY = datetime(2020, 5, 4, tzinfo=UTC)
 METERS = [f"urn:meter:{number:02}" for number in range(25)]
@@ -120,12 +126,8 @@ def test_choices_of_a_history_are_not_cut(browser, broker):
 def test_series_are_in_the_order_of_the_numbers_in_their_names(browser, broker):
     names = ["v0", "v1", "v2", "v10"]
     table = "\n".join(["key,time,value", *(f"urn:{name},2019-05-04T00:00:00Z,1" for name in names)])
-    HTTP.post(f"{broker.http}/history/use", content=table, headers={"Content-Type": "text/csv"}).raise_for_status()
-    history = {"name": "use", "keys": {"meter": [f"<urn:{name}>" for name in names]}}
-    tiles = [{"title": "Points", "history": history}, {"title": "Sums", "history": history | DAILY_SUMS}]
+    HTTP.post(f"{broker.http}/history/valves", content=table, headers={"Content-Type": "text/csv"}).raise_for_status()
+    tiles = [{"history": {"name": "valves"}}, {"history": DAILY_SUMS | {"name": "valves"}}]
     post_update(broker, build_storing_update("order", {"title": "Order", "tiles": tiles}))
-    try:
-        with open_page(browser, broker.http, "dashboards?stored=order") as page:
-            expect(page.locator(".chart-legend button")).to_have_text([re.compile(f"{name}$") for name in names] * 2)
-    finally:
-        HTTP.delete(f"{broker.http}/history/use", params={"to": "2020-01-01"}).raise_for_status()
+    with open_page(browser, broker.http, "dashboards?stored=order") as page:
+        expect(page.locator(".chart-legend button")).to_have_text([re.compile(f"{name}$") for name in names] * 2)
