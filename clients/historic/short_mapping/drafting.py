@@ -391,9 +391,10 @@ def _draft_value_settings(
     states = find_states(sheet, index, roles.quantity_columns or _find_entity_columns(sheet, roles))
     if not states and index in roles.text_value_columns:
         return [_draft_text_datatype(cells)]
+    reason = f"values such as {min(states)!r:.60} are readings too" if states else ""
     states.update(filterfalse(settings.means_no_value, find_words(cells)))
     cells = [cell for cell in cells if cell not in states]
-    lines = [mark_guess('datatype = "mixed"', f"values such as {min(states)!r:.60} are readings too")] if states else []
+    lines = [mark_guess('datatype = "mixed"', reason)] if states else []
     lines += _quote_legend(sheet, name)
     if suffix:
         lines.append(f"suffix = {to_toml_string(suffix)}")

@@ -68,7 +68,7 @@ class NumberSettings:
             grouping = DraftLine(f"grouping = {json.dumps(groupings.most_common(1)[0][0])}")
             return [DraftLine('decimal = ","'), grouping] if has_commas else [grouping]
         if len(marks) > 1:
-            decimal = self._corrections.decimal or ("," if marks[","] >= marks["."] else ".")
+            decimal: str = self._corrections.decimal or ("," if marks[","] >= marks["."] else ".")
             answers = tuple(
                 _choose_decimal(mark, f"the {marks[mark]:,} numbers with a decimal {_DECIMAL_MARK_NAMES[mark]}")
                 for mark in (decimal, _OTHER_DECIMAL_MARK[decimal])
@@ -136,7 +136,7 @@ class NumberSettings:
     def _is_explained(self, code: str) -> bool:
         """Return whether the user has said what a code means, or the file names that number above its table."""
         texts = re.findall(r"-?[0-9]+(?:\.[0-9]+)?", " ".join(self._sheet.lines_above_data))
-        return code in self._corrections.is_code_missing or parse_finite_number(code) in map(Decimal, texts)
+        return code in self._corrections.is_code_missing or parse_finite_number(code) in set(map(Decimal, texts))
 
     def _doubt_code(self, code: str) -> Doubt:
         answered = self._corrections.is_code_missing

@@ -57,7 +57,7 @@ export class TableImport {
     this.status = statusLine();
     this.kindDropdown = dropdown(KINDS, preview.kind, { on: { change: () => this.changeKind() } });
     this.settingsForm = el("div");
-    const tableDoubt = preview.doubts.find(doubt => doubt.subject === "table");
+    const tableDoubt = findTableDoubt(preview);
     this.tableDropdown = dropdown(listTables(tableDoubt), "{}", { on: { change: () => this.changeTable() } });
     this.controls = el(
       "div",
@@ -139,9 +139,7 @@ export class TableImport {
       ...[
         preview.problem && el("p", { class: "notice error", role: "alert" }, preview.problem),
         preview.warning && el("p", { class: "notice error", role: "alert" }, el("b", {}, "Warning: "), preview.warning),
-        ...preview.doubts.map(doubt =>
-          createDoubtNotice(doubt, doubt.subject === "table" ? changes => this.changeTable(changes) : correct),
-        ),
+        ...this.createDoubtNotices(),
         this.createSensorQuestion(),
         this.createEarlierImportQuestion(),
         ...(preview.comparison ? createReplacementNotices(preview.comparison, preview.settings.register_name) : []),
@@ -166,6 +164,13 @@ export class TableImport {
     this.viewButton.textContent = isRegister ? "View things" : "View chart";
     this.importButton.hidden = preview.is_too_large === true;
     this.setImported(false);
+  }
+
+  /** Create the questions of the draft. That for the sheet or the list comes alone, because the others depend on it. */
+  createDoubtNotices() {
+    const tableDoubt = findTableDoubt(this.preview);
+    if (tableDoubt) return [createDoubtNotice(tableDoubt, changes => this.changeTable(changes))];
+    return this.preview.doubts.map(doubt => createDoubtNotice(doubt, changes => this.correct(changes)));
   }
 
   /** Create the question about a guessed sensor that has other readings, unless there are none or it is answered. */
@@ -346,6 +351,7 @@ function listTables(doubt) {
   return answers.map(({ corrections, meaning }) => [JSON.stringify(corrections), meaning]);
 }
 
+const findTableDoubt = preview => preview.doubts.find(doubt => doubt.subject === "table");
 const countItems = preview => preview.things?.length ?? preview.readings ?? 0;
 const describeCount = preview => pluralize(countItems(preview), preview.kind === "register" ? "thing" : "reading");
 const isDoubtful = ({ warning, comparison, replacedCount }) =>
