@@ -91,7 +91,7 @@ def test_parts_of_a_remote_source_are_reused_only_while_its_files_are_unchanged(
         str(folder / "out"),
     ]
     assert (cli.run(command), cli.run(command)) == (0, 0)
-    assert "guesses sensor" in capsys.readouterr().err
+    assert "# guess:" in capsys.readouterr().err
     for name in ("b.csv", "a.csv"):
         (folder / name).write_text(READINGS.replace("1.5", "2.5"))
         assert cli.run(command) != 0

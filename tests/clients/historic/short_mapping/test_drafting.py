@@ -121,7 +121,7 @@ def test_drafting_a_mapping_fails_for_a_file_without_times_or_numbers(tmp_path, 
 @pytest.mark.parametrize(
     ("text", "expected_note"),
     [
-        ("t,v\n2024-01-01,3\n2024-01-02,-200\n", "# nulls = [-200], if"),
+        ("t,v\n2024-01-01,3\n2024-01-02,-200\n", "# guess: -200 is a reading"),
         ("t,v\n03/04/2024 1:00 PM,1\n", "3 April 2024, day first"),
         ("TG = in 0.1 degrees\nt,TG\n2024-01-01,171\n", "the file says 'TG = in 0.1 degrees'"),
         ("t,tz,v\n2024-01-01 10:00,CST,3\n", "rows with 'CST' are rejected"),
