@@ -215,7 +215,9 @@ def test_daily_totals_of_rooms_span_the_backfill_and_the_live_readings(site, tmp
     energy, hours = compute_totals()
     assert site.read_totals("energy", "increase", 1) == pytest.approx(energy)
     assert site.read_totals("heating", "weighted_mean", 24) == pytest.approx(hours)
-    assert len(site.read_csv("points", "readings", "--last=1")) == 2 * len(DEVICES)
+    names = [row["key_property"].rpartition("/")[2] for row in site.read_csv("points", "readings", "--last=1")]
+    of_thermostats = ["climate", "current_temperature", "setpoint"] * 2  # These continue no series, and are not lost.
+    assert sorted(names) == sorted(["energy", "heating"] * len(DEVICES) + of_thermostats)
 
 
 def test_mistakes_with_units_states_times_and_ids_get_warnings(site, tmp_path):
