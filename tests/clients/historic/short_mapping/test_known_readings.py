@@ -178,7 +178,6 @@ def answer_truthfully(doubt, facts):
     raise AssertionError(doubt)
 
 
-@pytest.mark.slow
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("first_seed", range(0, 400, 20))
 def test_draft_neither_drops_nor_merges_readings_unasked(tmp_path, first_seed):
