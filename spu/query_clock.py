@@ -34,6 +34,7 @@ from triplewire.spu.analysis.timing import QueryTimeDependence, TimestampSource,
 
 from .calendar_periods import next_calendar_period_start_ns
 from .deadlines import NS_PER_SECOND, TimestampDeadlineQueue, now_comparison_deadlines
+from .pattern_index import WildcardQuadPattern
 from .timestamp_changes import TimestampChangeCache, find_timestamp_quads
 
 _MAX_LISTED_TIMESTAMPS = 100_000
@@ -97,6 +98,7 @@ class QueryClock:
         self._watched_links: set[_SubjectLink] = set()
         self.has_loaded_dataset_timestamps = False  # whether the stored timestamps have been read
         self._has_all_timestamps = False  # whether those were the timestamps of all queries that can share the clock
+        self._has_missed_writes = False  # whether the index of patterns may have hidden a new timestamp
 
     @property
     def next_deadline_ns(self) -> int | None:
@@ -193,6 +195,15 @@ class QueryClock:
         predicates.update(link.predicate for link in self._watched_links)
         return predicate is None or None in predicates or predicate in predicates
 
+    def note_masks(self, masks: Iterable[WildcardQuadPattern]) -> None:
+        """Note that the clock now sees only the writes that match some masks.
+
+        A mask has the constants in which the group's queries agree so far. A later query can have other constants.
+        """
+        for subject, predicate, object_, graph in masks:
+            has_constant = subject is not None or object_ is not None or isinstance(graph, NamedNode)
+            self._has_missed_writes |= has_constant and self.reads_predicate(predicate)
+
     def _find_linked_sources(
         self, analysis: QueryAnalysis
     ) -> Iterator[tuple[TimestampSource, _SubjectLink | None, Term | None]]:
@@ -235,7 +246,9 @@ class QueryClock:
 
     def needs_timestamps(self, *, is_new_query: bool) -> bool:
         """Check whether the stored timestamps must be read for a subscription."""
-        return not self._has_all_timestamps if is_new_query else not self.has_loaded_dataset_timestamps
+        if is_new_query:
+            return self._has_missed_writes or not self._has_all_timestamps
+        return not self.has_loaded_dataset_timestamps
 
     def load_deadlines_from_dataset(self, query: Query, dataset: DatasetView) -> None:
         """Read the dataset's timestamps that a query compares with NOW(), and schedule a deadline for each.

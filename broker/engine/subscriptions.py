@@ -374,6 +374,7 @@ class SubscriptionRegistry:
         self._query_index.remove_patterns(group, group.indexed_patterns)
         group.indexed_patterns = patterns
         if (clock := group.query_clock) is not None:
+            clock.note_masks(each.mask for each in patterns)
             patterns = tuple(
                 AnchoredPattern(each.mask) if clock.reads_predicate(each.mask.predicate) else each for each in patterns
             )

@@ -198,6 +198,25 @@ def test_second_subscription_to_a_now_query_is_notified_without_rereading_stored
     ] == [["a"], ["a"]]
 
 
+@pytest.mark.parametrize(
+    ("pattern", "data"),
+    [
+        ("GRAPH :g# { ?s :due ?t }", "GRAPH :g2 { :a :due # }"),
+        ("VALUES ?s { :a# } ?s :due ?t", ":a2 :due #"),
+        ("BIND(:a# AS ?s) ?s :due ?t", ":a2 :due #"),
+        (":a# :due ?t", ":a2 :due #"),
+        ("?s a :C# ; :due ?t", ":a a :C2 ; :due #"),
+    ],
+)
+def test_timestamp_written_before_a_similar_subscription_starts_becomes_due(clocked, pattern, data):
+    text = f"SELECT ?t {{ {pattern} FILTER(?t < NOW()) }}"
+    clocked.subscribe(text.replace("#", "1"))
+    clocked.update(f"INSERT DATA {{ {data.replace('#', time_literal(50))} }}")
+    second = clocked.subscribe(text.replace("#", "2"))
+    clocked.pass_to(START + 100 * SECOND)
+    assert second.bag.total() == 1
+
+
 def test_windows_and_deadlines_notify_at_expected_times(clocked):
     page = (Path(__file__).parents[2] / "docs/reference/subscriptions.md").read_text(encoding="utf-8")
     mean, booking = (clocked.subscribe(text) for text in re.findall(r"```sparql\n(.*?)```", page, re.DOTALL)[:2])
