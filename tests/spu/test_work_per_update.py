@@ -148,6 +148,39 @@ def test_ranking_over_mixed_types_is_incremental():
     core.assert_results_are_current()
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT DISTINCT ?place ?status { ?s a :K# ; :status ?status ; :in/:partOf* ?place }",
+        "SELECT DISTINCT ?place { ?s a :K# ; :status ?status ; :in/:partOf* ?place FILTER(?status != 'ok') }",
+        "SELECT DISTINCT ?place { ?s a :K# ; :status 'off' ; :in/:partOf? ?place }",
+        "SELECT DISTINCT ?place { ?place :partOf* :site . ?s a :K# ; :status 'off' ; :in/:partOf* ?place }",
+    ],
+)
+def test_distinct_end_of_a_path_does_not_visit_everything_below_it(text):
+    def count_steps(sensor_count):
+        core = CountingCore(
+            [
+                ":wing0 :partOf :site . :wing1 :partOf :site",
+                *(f":room{n} :partOf :wing{n % 2}" for n in range(10)),
+                *(
+                    f":s{n} a :K{n % 3} ; :in :room{n % 10} ; :status '{'ok' if n % 2 else 'off'}'"
+                    for n in range(sensor_count)
+                ),
+            ]
+        )
+        for number in range(2):
+            core.subscribe(text.replace("#", str(number)))
+        budget = core.registry.network.budget
+        first_count = budget.step_count
+        assert core.update("DELETE DATA { :s1 :status 'ok' } ; INSERT DATA { :s1 :status 'off' }")
+        step_count = budget.step_count - first_count
+        core.assert_results_are_current()
+        return step_count
+
+    assert count_steps(600) < 2 * count_steps(60)
+
+
 def test_subscription_to_one_sensor_reads_only_the_timestamps_of_that_sensor():
     core = CountingCore(map(observation, range(500)))
     first = core.subscribe("SELECT ?t { ?o :by :s1 ; :at ?t FILTER(?t > NOW() - 'P18000D'^^xsd:duration) }")

@@ -16,6 +16,7 @@ from triplewire.spu.analysis.reasons import FullEvaluationReason
 from triplewire.spu.dataflow.operators.ranked_window import MAX_POSITION, WindowSpec
 from triplewire.spu.dataflow.operators.sources import CHOOSING_AGGREGATES, Grouping, SelectSource
 from triplewire.spu.dataflow.operators.totals import name_aggregate_function
+from triplewire.spu.dataflow.roots.rules import is_answered_by_one_search
 from triplewire.spu.dataflow.rules import (
     AggregateStage,
     AskStage,
@@ -335,18 +336,14 @@ class _QueryPlanner(GroupPlanner):
 
         The item looks up a row's other solutions after each change. That is cheap if a column is the subject of a
         pattern, because a subject has few solutions. An object, such as a class or a status, can have any number.
-        So can a sensor with the events of a window. An end of a path counts as a subject, because the item lets
-        several roots be searched as one.
+        So can a sensor with the events of a window, and the end of a path, unless one search has all its terms.
         """
         fragment, columns = solutions.fragment, solutions.source.columns
         slots = list(map(fragment.get_slot, columns))
-        lookups = [item for item in fragment.items if isinstance(item, Lookup)]
-        subjects = {lookup.slots[0] for lookup in lookups if isinstance(lookup.source, QuadSource)}
-        subjects.update(
-            slot for lookup in lookups if isinstance(lookup.source, PathSource) for slot in lookup.slots[:2]
-        )
-        if not solutions.can_feed_row_stage or any(slot in subjects for slot in slots if slot >= 0):
-            body = tuple(fragment.items)
+        body = tuple(fragment.items)
+        subjects = {item.slots[0] for item in body if isinstance(item, Lookup) and isinstance(item.source, QuadSource)}
+        variables = {slot for slot in slots if slot >= 0}
+        if not solutions.can_feed_row_stage or variables & subjects or is_answered_by_one_search(body, variables):
             distinct = Distinct(body, self.list_shared_slots([body], solutions.first_slot, slots))
             has_window = mark_windows((distinct,)) != (distinct,)
             if not (has_window and solutions.can_feed_row_stage):

@@ -257,5 +257,12 @@ class PlanPaths:
 
 
 def _rank(rules: list[RootRule], winner: RootRule | None, *, has_others: bool) -> list[RootRule]:
-    """Put the previous winner first. With other instances, put a merged search last, because few can share it."""
+    """Put the previous winner first. With other instances, put a merged search last, because few can share it.
+
+    Sharing saves little if the results have all that the merged search reaches, as for DISTINCT with a free end.
+    Without that search, each change would then have to look for another source of the same term.
+    """
+    has_free_end = len({rule.column for rule in rules}) == 1
+    if has_free_end and rules[0].is_merged and rules[0].max_solutions is None:
+        return rules
     return sorted(rules, key=lambda rule: (rule is not winner, rule.is_merged and has_others))

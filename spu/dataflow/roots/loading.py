@@ -194,9 +194,13 @@ class RootLoader:
         self._probed.add(root_set)
         origin = max(pending, key=lambda origin: len(pending[origin]))
         probe = partial(estimate_reach, self._get_table(rule), origin, pending[origin])
-        if pending[origin] and (reach := self._run.budget.attempt(cost, probe)) is not None:
-            root_set.is_above_hierarchy, root_set.searches = True, {}
-            candidate.steps_ahead = reach * len(pending)  # an update can change all that, so a smaller end is better
+        if not pending[origin] or (reach := self._run.budget.attempt(cost, probe)) is None:
+            return
+        # The steps so far may be those of the rule. A small merged search is worth storing, because it has the results.
+        if rule.is_merged and _STEPS_PER_TERM * (root_set.searches[origin].size + reach) < _MIN_HIERARCHY_STEPS:
+            return
+        root_set.is_above_hierarchy, root_set.searches = True, {}
+        candidate.steps_ahead = reach * len(pending)  # an update can change all that, so a smaller end is better
 
     def _get_table(self, rule: RootRule) -> PathTable:
         table = self._tables[rule.path.source]

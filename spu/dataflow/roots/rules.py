@@ -288,6 +288,15 @@ class RootRuleFinder:
         return Rule(convert(rule.body), rule.head)
 
 
+def is_answered_by_one_search(body: Body, variables: set[Slot]) -> bool:
+    """Check whether the distinct values of some variables are just the terms that a merged search reaches."""
+    items = [item for item in body if not variables.isdisjoint(list_slots(item))]
+    if len(variables) != 1 or len(items) != 1 or any(map(_needs_plan, walk_items(body))):
+        return False
+    (path,) = items
+    return isinstance(path, Lookup) and _is_transitive_lookup(path) and max(path.slots[2:], default=-1) < 0
+
+
 def _is_transitive(path: Path) -> bool:
     """Check whether a path has `*` or `+`. The search of DESCRIBE through blank nodes is short, and does not count."""
     if isinstance(path, Link):
