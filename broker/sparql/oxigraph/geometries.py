@@ -20,17 +20,17 @@ GEOMETRY_DATATYPES = frozenset({WKT_LITERAL.value, GEOJSON_LITERAL.value})
 _SPACE, _DIGITS = r"[ \t\r\n]", "[-+.0-9eE]"
 _OVER_180 = r"[-+]?0*(?:180\.0*[1-9]|18[1-9]|19[0-9]|[2-9][0-9][0-9]|[1-9][0-9][0-9][0-9])"
 _OVER_90 = r"[-+]?0*(?:90\.0*[1-9]|9[1-9]|[1-9][0-9][0-9])"
-# Python and Oxigraph read this expression alike.
-_IRREGULAR_REGEX = "|".join(
-    [
-        rf"[(,]{_SPACE}*(?:{_OVER_180}{_DIGITS}*{_SPACE}+{_DIGITS}|{_DIGITS}+{_SPACE}+{_OVER_90})",  # WKT
-        rf"\[{_SPACE}*(?:{_OVER_180}|{_DIGITS}+{_SPACE}*,{_SPACE}*{_OVER_90})",  # GeoJSON
-        r"[.0-9][eE]\+?[0-9]",
-        "[cC][oO][lL][lL]",
-        r"\\",  # an escape in JSON, or in the document that has the literal
-    ]
-)
-_IRREGULAR_PATTERN = re.compile(_IRREGULAR_REGEX)
+# Python and Oxigraph read these expressions alike. Each follows the characters of which any match has one.
+_IRREGULAR_REGEXES = {
+    "(,": rf"[(,]{_SPACE}*(?:{_OVER_180}{_DIGITS}*{_SPACE}+{_DIGITS}|{_DIGITS}+{_SPACE}+{_OVER_90})",  # WKT
+    "[": rf"\[{_SPACE}*(?:{_OVER_180}|{_DIGITS}+{_SPACE}*,{_SPACE}*{_OVER_90})",  # GeoJSON
+    "eE": r"[.0-9][eE]\+?[0-9]",
+    "cC": "[cC][oO][lL][lL]",
+    "\\": r"\\",  # an escape in JSON, or in the document that has the literal
+}
+_IRREGULAR_REGEX = "|".join(_IRREGULAR_REGEXES.values())
+# Python would try all alternatives at each character of a long geometry.
+_IRREGULAR_PATTERNS = [(characters, re.compile(regex)) for characters, regex in _IRREGULAR_REGEXES.items()]
 # A quick way to recognize the most frequent geometry. It does not match all regular points.
 _REGULAR_POINT_PATTERN = re.compile(r"POINT ?\(-?(?:1[0-7][0-9]|[0-9]{1,2})(?:\.[0-9]*)? -?[0-8]?[0-9](?:\.[0-9]*)?\)")
 _DATATYPE_PATTERN = re.compile(re.escape(f"^^<{GEOSPARQL}").encode())
@@ -38,7 +38,12 @@ _DATATYPE_PATTERN = re.compile(re.escape(f"^^<{GEOSPARQL}").encode())
 
 def is_irregular(text: str) -> bool:
     """Check whether the text of a geometry may be irregular."""
-    return not _REGULAR_POINT_PATTERN.fullmatch(text) and _IRREGULAR_PATTERN.search(text) is not None
+    if _REGULAR_POINT_PATTERN.fullmatch(text):
+        return False
+    for characters, pattern in _IRREGULAR_PATTERNS:
+        if any(character in text for character in characters) and pattern.search(text):
+            return True
+    return False
 
 
 def has_line(text: str) -> bool:
