@@ -350,7 +350,7 @@ def _save_draft(drafted: Draft, file: Path, out: Path, spark: SparkOptions, *, f
         raise click.ClickException(f"the draft in {out} is incomplete: {failure}")
     mapping = read_mapping(out)
     preview = print_mapping_preview(out, mapping, {mapping.sources[0].name: str(file.absolute())}, spark)
-    if failure and preview.conflicts is not None:
+    if preview.conflicts is not None and failure == preview.conflicts.describe():
         failure = "rows give one observation different values"  # The preview has printed the details.
     if failure := failure or _describe_rejections(preview):
         print_warning(f"the draft in {out} failed: {failure}")

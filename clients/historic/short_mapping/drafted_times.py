@@ -165,6 +165,9 @@ def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
     candidates += [timestamps[index] for index in sorted(dates, key=rank)]
     date_parts = _detect_date_field_columns(names, columns)
     if date_parts is not None:
+        if clocks and date_parts.format.endswith(" d"):
+            index = min(clocks, key=rank)
+            date_parts = DetectedTimeColumns((*date_parts.indexes, index), f"{date_parts.format} {clocks[index]}")
         candidates.append(date_parts)
     if 0 in dates or (date_parts is not None and 0 in date_parts.indexes):
         candidates.sort(key=lambda times: 0 not in times.indexes)  # Other times are details, such as that of a maximum.

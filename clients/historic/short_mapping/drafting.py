@@ -427,6 +427,8 @@ def _draft_constant_unit(name: str, unit: ColumnUnit, roles: ColumnRoles) -> lis
     symbol = unit.symbol
     if symbol in _DURATION_SYMBOLS and not unit.is_certain:
         return [f"# unit = {to_toml_string(symbol)}, if the values are durations"]
+    if symbol == "\u00b0" and "temp" in name.casefold():  # The bare symbol would make it an angle.
+        return ['# unit = "\u00b0C" or "\u00b0F": the file does not say which']
     if symbol in UNIT_IRI_BY_SYMBOL or symbol in UNIT_BY_AMBIGUOUS_SYMBOL.values():
         is_certain = symbol in UNAMBIGUOUS_UNIT_SYMBOLS or not symbol.isalnum() or unit.is_certain
         doubt = "" if is_certain else f"{symbol!r} in the header is a unit"

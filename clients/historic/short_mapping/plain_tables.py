@@ -94,7 +94,7 @@ class _Table:
     def _check_times(self, times: DetectedTimeColumns, other_indexes: Sequence[int]) -> Iterator[str]:
         if other_indexes:
             yield f"there are also times in {self._quote(other_indexes)}"
-        if len(times.indexes) == 2 and abs(times.indexes[0] - times.indexes[1]) > 1:
+        if max(times.indexes) - min(times.indexes) >= len(times.indexes):
             yield f"{self._quote(times.indexes)} may not belong together"
         if len(times.indexes) > 1 and times.format.endswith("y M"):
             yield "no column seems to have the day, so each row would get the first of its month"

@@ -344,3 +344,12 @@ def test_terminal_asks_about_each_doubt():
     assert mapping["time"]["formats"] == ["dd/MM/yyyy"]
     assert mapping["observation"][0]["grouping"] == "."
     assert "# doubt:" not in Path("m.toml").read_text()
+
+
+def test_draft_names_the_lists_whose_groups_it_merges(capsys):
+    stations = ", ".join(
+        f'{{"name": "s{n}", "log": [["2027-01-01T01:00:00Z", {n}], ["2027-01-01T02:00:00Z", 5]]}}' for n in (1, 2)
+    )
+    Path("levels.json").write_text(f'{{"stations": [{stations}]}}')
+    cli.run(["import", "draft", "levels.json", "--out", "m.toml"])
+    assert "$.stations[*]" in capsys.readouterr().err

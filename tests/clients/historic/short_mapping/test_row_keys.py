@@ -131,6 +131,23 @@ def test_draft_gives_the_right_readings(write_csv, name):
     assert (list_readings(preview), preview.rejections, preview.conflicts) == (expected, [], None)
 
 
+def test_constant_time_of_day_beside_the_fields_of_a_date_is_a_part_of_the_time(write_csv):
+    path = write_csv("Year,Month,Day,Time,snow\n2000,1,1,02:00,37\n2000,1,2,02:00,38\n")
+    readings = list_readings(preview_draft(path, DraftCorrections(zone="UTC")))
+    assert [reading[2] for reading in readings] == ["2000-01-01T02:00:00Z", "2000-01-02T02:00:00Z"]
+
+
+def test_time_of_day_apart_from_the_fields_of_a_date_is_a_doubt(write_csv):
+    path = write_csv("Year,Month,Day,peak,at\n2000,1,1,37.5,14:10\n2000,1,2,38.5,15:20\n")
+    assert [doubt.subject for doubt in draft_mapping(path, DraftCorrections(zone="UTC")).doubts] == ["roles"]
+
+
+@pytest.mark.parametrize(("name", "unit"), [("Temperatura", ""), ("Direction", "DEG")])
+def test_degree_sign_makes_no_temperature_an_angle(write_csv, name, unit):
+    preview = preview_draft(write_csv(f"time,{name}\n{T8},34\u00b0\n"))
+    assert [reading[3:] for reading in list_readings(preview)] == [(34, unit)]
+
+
 def test_error_cell_is_no_doubt(write_csv):
     assert not draft_mapping(write_csv(FILES["an error cell"][0])).doubts
 
