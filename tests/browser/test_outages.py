@@ -43,6 +43,7 @@ TILES = {
     "Days": {"history": DAILY_SUMS},
     "Held": {"history": DAILY_SUMS | {"aggregate": "weighted_mean"}},
     "Means": {"history": HILL},
+    "Quarter hours": {"history": HILL | {"aggregate": "mean", "every": "PT15M"}},
     "Queried readings": {"sparql": QUERY.format("h:value ?value"), "view": "chart"},
     "Queried days": {"sparql": QUERY.format("h:every '1d' ; h:mean ?value"), "view": "chart"},
     "Rate": {"history": DAILY_SUMS | {"aggregate": "rate"}, "options": {"unit": "mm"}},
@@ -106,7 +107,10 @@ def test_group_has_the_readings_of_all_its_keys(page, combination):
     assert [int(line[-2]) for line in save_csv(page, combination)[1:]] == [week - 40, week - 48, week]
 
 
-@pytest.mark.parametrize(("title", "count"), [("Days", 1), ("Means", 2), ("Queried readings", 2), ("Queried days", 1)])
+@pytest.mark.parametrize(
+    ("title", "count"),
+    [("Days", 1), ("Means", 2), ("Quarter hours", 2), ("Queried readings", 2), ("Queried days", 1)],
+)
 def test_line_has_a_gap_for_each_outage_that_its_intervals_can_show(page, title, count):
     expect(tile(page, title).locator(".chart-plot")).to_have_accessible_name(re.compile(f"with {count} gap"))
 

@@ -1,6 +1,7 @@
 // The views of a history's aggregates: a chart of lines or bars, numbers with trend lines, and bars of totals.
 
 import { BarChart } from "../charts/bar_chart.js";
+import { findLineGaps } from "../charts/line_gaps.js";
 import { renderFigures } from "../charts/number_view.js";
 import { patchChildren } from "../charts/patch.js";
 import { TimeChart } from "../charts/time_chart.js";
@@ -71,7 +72,7 @@ export class AggregationChart extends AggregationDisplay {
         id,
         format,
         name: name || this.label,
-        points: toLine(points),
+        points: toLine(points, aggregation),
         partialTimes: new Set(points.filter(({ isPartial }) => isPartial).map(({ time }) => time)),
         describeTime: time =>
           describeCoverage(
@@ -123,7 +124,7 @@ export class TrendNumbers extends AggregationDisplay {
         isOld,
         format,
         value: finalPoints[index]?.value ?? null,
-        trend: renderTrendLine(toLine(trendPoints), history.timeRange, format),
+        trend: renderTrendLine(toLine(trendPoints, aggregation), history.timeRange, format),
       };
     });
     const caption = series.length > 1 && [title, sharedSpan].filter(Boolean).join(" · ");
@@ -198,10 +199,14 @@ function describeAggregation(description, { labelColumns, selection: { combine }
   return `${description}, ${COMBINATIONS.get(combine).toLowerCase()} ${scope}`;
 }
 
-/** Convert intervals to the points of a TimeChart, with a gap for each run of intervals that have no value. */
-function toLine(intervals) {
-  return intervals.flatMap(({ time, end, value }, index) => {
-    const isBeforeGap = intervals[index + 1]?.time > end + (end - time) / 2;
-    return [[time, value], ...(isBeforeGap ? [[end, null]] : [])];
-  });
+/** Convert intervals to the points of a TimeChart, with a gap where no value held, or after an unusual pause. */
+function toLine(intervals, { interval, isFilled }) {
+  const points = intervals.map(({ time, value }) => [time, value]);
+  const isBeforeGap = ({ time, end }, index) => intervals[index + 1]?.time > end + (end - time) / 2;
+  // Unless values hold, an interval is also empty if it is shorter than the time between a sensor's readings.
+  const readings = intervals.map(({ time, keyCount, readingCount }) => ({ time, count: readingCount / keyCount }));
+  const gaps = isFilled
+    ? intervals.filter(isBeforeGap).map(({ end }) => [end, null])
+    : findLineGaps(readings, { intervalMs: interval.ms });
+  return [...points, ...gaps].sort((a, b) => a[0] - b[0]);
 }

@@ -11,7 +11,7 @@ import { describeSpan } from "./calendar_intervals.js";
 import { summarizeRecency } from "./recency.js";
 
 /**
- * Return { time, end, value, readingCount, span, lostKeyCount, isPartial } for each point of an Aggregation's series.
+ * Return { time, end, value, keyCount, readingCount, span, lostKeyCount, isPartial } for each point of a series.
  *
  * `span` is the part of the interval that the value covers. `lostKeyCount` counts the keys of a group that lack all or
  * some of that span. A key is not missed before its first interval, or if it had ended before the first point.
@@ -52,7 +52,7 @@ export function markCoverage(points, keys, aggregation) {
     // A value that holds, or a share of a meter's step, fills the intervals in which all keys were silent.
     const isInSilence = span[1] - pauseStart > silenceLimitMs;
     const isPartial = !coversInterval({ time, end, span }) || lostKeyCount > 0 || hasGap || isInSilence;
-    return { time, end, value, readingCount, span, lostKeyCount, isPartial };
+    return { time, end, value, keyCount, readingCount, span, lostKeyCount, isPartial };
   });
 }
 
