@@ -128,6 +128,7 @@ def test_rate_has_the_unit_of_its_tile_per_hour(page):
     [
         ([0, 24, 48, 73, 97, 121], {}, 0),  # a change of the clock
         ([0, 1, 2, 3, 4, 10, 16, 22, 28], {}, 0),  # a change of the rate
+        ([24 * day for day in range(28) if day % 7 < 5], {}, 0),  # business days
         ([0, 1, 3], {}, 0),
         ([0, 1, 30], {}, 1),
         ([0, 24, 49, 73], {"intervalMs": 86_400_000, "maxHoldMs": 0}, 0),

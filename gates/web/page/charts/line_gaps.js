@@ -3,7 +3,7 @@
 // Nothing states how often a sensor reports, and a sensor can change its rate. So a pause is compared with the
 // distances between the readings around it.
 
-const NEARBY_SPACINGS = 4; // on each side of a pause
+const NEARBY_SPACINGS = 5; // on each side of a pause; with fewer, each weekend between business days would be a gap
 const MAX_SPACING_FACTOR = 1.5; // less than 2, so that one missing day among daily readings is a gap
 const MAX_UNCERTAIN_SPACING_FACTOR = 3; // for a line with too few readings to show their rate
 const MIN_GAP_MS = 300_000; // a shorter pause is more likely a delay
