@@ -234,6 +234,24 @@ def test_file_is_recognized_under_another_name_after_a_reload(page, broker, choi
     assert select_rows(broker, "SELECT ?s { ?o sosa:madeBySensor ?s }") == [(name,) for name in sensors]
 
 
+def test_corrected_list_does_not_replace_another_list_that_was_kept(page, broker):
+    lists = {name: [{"time": "2026-05-01 08:00", name: 1.5}, {"time": "2026-05-02 08:00", name: 2.5}] for name in "pq"}
+    form = open_file(page, "a.json", json.dumps(lists))
+    click_button(form, "$.p[*]")
+    click_button(form, "08:00 UTC")
+    import_readings(form, "Import 2 readings")
+    form.get_by_label("List").select_option(label="$.q[*]")
+    click_button(form, "Keep both")
+    import_readings(form, "Import 2 readings")
+    enter(form, "Time zone", "Europe/Berlin")
+    expect(form.get_by_label("Question")).to_have_count(2)
+    click_button(form.get_by_label("Question").filter(has_text="a/p/"), "Keep both")
+    click_button(form, "Replace them")
+    import_readings(form, "Import 2 readings and replace 2")
+    query = "SELECT ?p (STR(HOURS(?t)) AS ?hour) { ?o sosa:observedProperty ?p ; sosa:resultTime ?t }"
+    assert sorted(map(sorted, select_rows(broker, query))) == [["6", "q"], ["6", "q"], ["8", "p"], ["8", "p"]]
+
+
 def test_import_replaces_a_time_that_was_edited(page, broker):
     text = "time,t\n2026-05-01T08:00:00Z,1.5\n"
     import_readings(open_file(page, "a.csv", text), "Import 1 reading")

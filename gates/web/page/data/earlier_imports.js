@@ -33,28 +33,40 @@ export class EarlierImports {
   /**
    * Compare the earlier imports with a preview and its corrections.
    *
-   * @returns { entries, readings, count, sensorNames }. `readings` are the rows of VALUES for those of the `entries`
-   *   that the preview lacks. The broker has `count` of them, which is null if the user may not read them.
+   * @returns { groups, sensorNames }. A group, { key, entries, readings, example, count }, has the imports with the same
+   *   answers. Its `readings` are the rows of VALUES for those that the preview lacks, and `example` is the IRI of one.
+   *   The broker has `count` of them, which is never 0, and null if the user may not read them.
    */
   async compare(preview, corrections, signal) {
-    const entries = loadEntries().filter(entry => this.isOfThisFile(entry));
-    const readings = new Set();
+    const ownEntries = loadEntries().filter(entry => this.isOfThisFile(entry));
+    const groups = [];
     const sensorNames = [];
-    for (const entry of entries) {
-      const isRepeated = entry.name === this.name && isSame(entry.corrections, corrections);
-      const earlier = isRepeated ? preview : await this.loadPreview(entry, signal);
-      sensorNames.push(earlier.settings?.sensor_name);
-      for (const [observation, value] of Object.entries(earlier.values ?? {}))
-        if (!preview.values?.[observation]) readings.add(`(${observation} ${value})`);
+    for (const [key, entries] of Map.groupBy(ownEntries, entry => JSON.stringify([entry.name, entry.corrections]))) {
+      const group = { key, entries, readings: new Set() };
+      const isRepeated = key === JSON.stringify([this.name, corrections]);
+      for (const entry of entries) {
+        const earlier = isRepeated ? preview : await this.loadPreview(entry, signal);
+        sensorNames.push(earlier.settings?.sensor_name);
+        for (const [observation, value] of Object.entries(earlier.values ?? {})) {
+          if (preview.values?.[observation]) continue;
+          group.readings.add(`(${observation} ${value})`);
+          group.example ??= observation.slice(1, -1);
+        }
+      }
+      const queries = writePatterns([...group.readings]).map(
+        pattern => `${PREFIXES} SELECT (COUNT(DISTINCT ?o) AS ?count) { ${pattern} }`,
+      );
+      group.count = await countStoredReadings(queries, signal);
+      if (group.count !== 0) groups.push(group);
     }
-    const queries = writePatterns([...readings]).map(
-      pattern => `${PREFIXES} SELECT (COUNT(DISTINCT ?o) AS ?count) { ${pattern} }`,
-    );
-    return { entries, readings: [...readings], count: await countStoredReadings(queries, signal), sensorNames };
+    return { groups, sensorNames };
   }
 
-  /** Delete the readings of a comparison from the broker. */
-  async remove({ readings }) {
+  /** Delete the readings of some groups of a comparison from the broker, except those that its other groups have too. */
+  async remove(replacedGroups, { groups }) {
+    const keptGroups = groups.filter(group => !replacedGroups.includes(group));
+    const isKept = reading => keptGroups.some(({ readings }) => readings.has(reading));
+    const readings = replacedGroups.flatMap(group => [...group.readings]).filter(reading => !isKept(reading));
     for (const pattern of writePatterns(readings))
       await sendUpdate(`${PREFIXES} DELETE { ${OBSERVATION} . ${QUANTITY} }
         WHERE { ${pattern} OPTIONAL { ${QUANTITY} FILTER (${IS_OWN_QUANTITY}) } }`);

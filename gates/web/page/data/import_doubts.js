@@ -22,10 +22,12 @@ export const createSharedSensorNotice = (name, count, accept) =>
     toolRow(button("It is the same sensor", accept), "Or enter another sensor name."),
   );
 
+const nameReading = iri => decodeURIComponent(iri.replace(/^.*?\/observation\//, ""));
+
 /** Create the question about the `count` readings that the file has stored with other answers. The count may be null. */
-export const createEarlierImportNotice = (count, choose) =>
+export const createEarlierImportNotice = ({ count, example }, choose) =>
   createNotice(
-    `This file was imported before with other answers, and ${count ? pluralize(count, "reading") : "any readings"} from then would stay beside the new ones.`,
+    `This file was imported before with other answers, and ${count ? pluralize(count, "reading") : "any readings"} from then, such as ${nameReading(example)}, would stay beside the new ones.`,
     toolRow(
       button("Replace them", () => choose("replace")),
       button("Keep both", () => choose("keep")),

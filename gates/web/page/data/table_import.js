@@ -48,7 +48,7 @@ export class TableImport {
   constructor(file, earlierImports, preview, onImported) {
     this.file = file;
     this.earlierImports = earlierImports;
-    this.earlierChoice = null; // whether to "replace" or "keep" what the file has stored with other answers
+    this.earlierChoices = new Map(); // the key of a group of earlier imports -> "replace" or "keep"
     this.onImported = onImported;
     this.corrections = {};
     this.acceptedSensor = null; // the guessed name under which the user has agreed to continue a series
@@ -100,7 +100,7 @@ export class TableImport {
   /** Add corrections, and show the preview that results. */
   correct(changes) {
     Object.assign(this.corrections, changes);
-    this.earlierChoice = null;
+    this.earlierChoices.clear();
     this.pendingPreview = this.refreshPreview();
   }
 
@@ -141,7 +141,7 @@ export class TableImport {
         preview.warning && el("p", { class: "notice error", role: "alert" }, el("b", {}, "Warning: "), preview.warning),
         ...this.createDoubtNotices(),
         this.createSensorQuestion(),
-        this.createEarlierImportQuestion(),
+        ...this.createEarlierImportQuestions(),
         ...(preview.comparison ? createReplacementNotices(preview.comparison, preview.settings.register_name) : []),
         createReplacedReadingsNotice(preview.replacedCount),
         preview.table?.length > 0 &&
@@ -183,22 +183,30 @@ export class TableImport {
     });
   }
 
-  /** Create the question about the file's earlier readings, once the other questions have settled the new ones. */
-  createEarlierImportQuestion() {
+  /** Create a question for each group of earlier imports, once the other questions have settled the new readings. */
+  createEarlierImportQuestions() {
     const { earlier, doubts } = this.preview;
-    if (earlier.count === 0 || doubts.length > 0 || this.earlierChoice) return null;
-    return createEarlierImportNotice(earlier.count, choice => {
-      this.earlierChoice = choice;
-      this.showPreview(this.preview);
-      this.importButton.focus();
-    });
+    if (doubts.length > 0) return [];
+    const openGroups = earlier.groups.filter(({ key }) => !this.earlierChoices.has(key));
+    return openGroups.map(group =>
+      createEarlierImportNotice(group, choice => {
+        this.earlierChoices.set(group.key, choice);
+        this.showPreview(this.preview);
+        (this.findOpenQuestion() ?? this.importButton).focus();
+      }),
+    );
+  }
+
+  /** The groups of earlier imports that the user wants to replace. */
+  get replacedGroups() {
+    return this.preview.earlier.groups.filter(({ key }) => this.earlierChoices.get(key) === "replace");
   }
 
   /** Return the end of the import button's text, to which a click consents. */
   describeSideEffect() {
-    const { comparison, replacedCount, earlier } = this.preview;
+    const { comparison, replacedCount } = this.preview;
     if (comparison?.removed.length) return ` and remove ${comparison.removed.length}`;
-    const count = (replacedCount ?? 0) + (this.earlierChoice === "replace" ? earlier.count : 0);
+    const count = (replacedCount ?? 0) + countReadings(this.replacedGroups);
     if (count) return ` and replace ${count.toLocaleString()}`;
     return isDoubtful(this.preview) ? " anyway" : "";
   }
@@ -250,26 +258,23 @@ export class TableImport {
       this.status.show("Reading…");
       const announcedRemovals = this.preview.comparison?.removed.length;
       const announcedReplacements = this.preview.replacedCount;
-      const announcedEarlierCount = this.preview.earlier.count;
+      const announcedEarlierCount = countReadings(this.replacedGroups);
       const preview = await loadPreview(this.file, this.earlierImports, this.corrections, true);
       this.showPreview(preview);
       this.status.show("");
       if (!preview.updates || this.findOpenQuestion()) return;
       if (preview.comparison?.removed.length > announcedRemovals)
         throw new Error("The register has changed in the meantime. Check what will be removed, and import again.");
-      const replacesEarlier = this.earlierChoice === "replace";
-      if (
-        preview.replacedCount > announcedReplacements ||
-        (replacesEarlier && preview.earlier.count > announcedEarlierCount)
-      )
+      const { replacedGroups } = this;
+      if (preview.replacedCount > announcedReplacements || countReadings(replacedGroups) > announcedEarlierCount)
         throw new Error("The readings have changed in the meantime. Check what will be replaced, and import again.");
-      if (replacesEarlier) await this.earlierImports.remove(preview.earlier);
+      await this.earlierImports.remove(replacedGroups, preview.earlier);
       hasStarted = true;
-      if (preview.values)
-        this.earlierImports.remember(this.corrections, replacesEarlier ? preview.earlier.entries : []);
+      const replacedEntries = replacedGroups.flatMap(({ entries }) => entries);
+      if (preview.values) this.earlierImports.remember(this.corrections, replacedEntries);
       let effect = await this.sendUpdates(preview);
-      if (replacesEarlier) effect += ". The readings of the earlier import are removed";
-      this.showPreview({ ...preview, comparison: null, replacedCount: 0, earlier: { ...preview.earlier, count: 0 } });
+      if (replacedGroups.length > 0) effect += ". The readings of the earlier import are removed";
+      this.showPreview({ ...preview, comparison: null, replacedCount: 0, earlier: { ...preview.earlier, groups: [] } });
       this.status.show(`${describeCount(preview)} imported: ${effect}.`);
       this.setImported(true);
       this.viewButton.focus();
@@ -336,7 +341,7 @@ async function loadPreview(file, earlierImports, corrections, withUpdates, signa
   const canImport = Boolean(preview.values ?? preview.things);
   preview.earlier = canImport
     ? await earlierImports.compare(preview, corrections, signal)
-    : { count: 0, sensorNames: [] };
+    : { groups: [], sensorNames: [] };
   if (preview.replacement_queries) {
     preview.replacedCount = await countStoredReadings(preview.replacement_queries, signal);
     preview.otherReadingCount = await countStoredReadings(preview.sensor_queries, signal);
@@ -352,6 +357,7 @@ function listTables(doubt) {
 }
 
 const findTableDoubt = preview => preview.doubts.find(doubt => doubt.subject === "table");
+const countReadings = groups => groups.reduce((sum, { count }) => sum + (count ?? 0), 0);
 const countItems = preview => preview.things?.length ?? preview.readings ?? 0;
 const describeCount = preview => pluralize(countItems(preview), preview.kind === "register" ? "thing" : "reading");
 const isDoubtful = ({ warning, comparison, replacedCount }) =>
