@@ -13,7 +13,7 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 import click
@@ -25,6 +25,7 @@ from triplewire.clients.sparql import SparqlClient
 from .doubts import Consent, print_doubts
 from .options import LoadDestination
 from .recording import ImportRecorder, format_start
+from .terminal import is_interactive
 from .undo import undo_logged_import
 
 # A history lists a backfill for as long as it can undo it.
@@ -102,8 +103,18 @@ def choose_replaced_imports(groups: Sequence[EarlierImports], consent: Consent) 
     Raises:
         click.ClickException: The user has not decided, or wants to replace imports that this command cannot undo.
     """
+    if consent.earlier == "keep":
+        return []
+    if len(groups) > 1:  # The user has kept one beside another, so one answer need not fit all.
+        if not is_interactive():
+            print_doubts([group.doubt for group in groups])
+            raise click.ClickException(
+                "nothing was loaded, because the file was imported with several other mappings. Undo those imports "
+                "that this one corrects, and add --earlier keep"
+            )
+        consent = replace(consent, earlier="")
     records: list[ImportRecord] = []
-    for group in groups if consent.earlier != "keep" else ():
+    for group in groups:
         if not consent.earlier or group.obstacle:
             print_doubts([group.doubt])
         if consent.choose_for_earlier_import() == "keep":

@@ -7,7 +7,7 @@ import pytest
 from support.import_site import MAPPINGS, SOSA, TARGETS
 
 from triplewire.clients import cli
-from triplewire.clients.commands.historic import doubts
+from triplewire.clients.commands.historic import doubts, earlier_imports
 
 pytestmark = pytest.mark.slow
 EDITED_TIME = '"2024-07-01T05:05:00Z"^^<http://www.w3.org/2001/XMLSchema#dateTime>'
@@ -76,6 +76,24 @@ def test_terminal_replaces_all_imports_of_a_growing_file_and_keeps_other_files(s
     monkeypatch.setattr("click.prompt", lambda *_, **__: "replace")
     assert run_import(site, "c.csv", "rome", *target) == 0
     assert site.read_all() == site.compute_result([("b", "utc"), ("c", "rome")], *target)
+
+
+@pytest.mark.parametrize("target", [TARGETS["dataset"], TARGETS["history"]], ids=["dataset", "history"])
+def test_option_does_not_replace_the_imports_of_several_mappings(site, target, monkeypatch):
+    Path("sensor.toml").write_text(MAPPINGS["utc"].replace('{ column = "room" }', '"sensor/hall"'), "utf-8")
+    assert run_import(site, "c.csv", "utc", *target) == 0
+    assert run_import(site, "c.csv", "sensor", "--earlier", "keep", *target) == 0
+    before = site.read_all()
+    assert run_import(site, "c.csv", "rome", "--earlier", "replace", *target) == 1
+    assert site.read_all() == before
+    assert all(id_ in site.output for id_ in site.list_ids())
+
+    answers = iter(["replace", "keep"])
+    monkeypatch.setattr(doubts, "is_interactive", lambda: True)
+    monkeypatch.setattr(earlier_imports, "is_interactive", lambda: True)
+    monkeypatch.setattr("click.prompt", lambda *_, **__: next(answers))
+    assert run_import(site, "c.csv", "rome", "--earlier", "replace", *target) == 0
+    assert site.read_all() == site.compute_result([("c", "sensor"), ("c", "rome")], "--earlier=keep", *target)
 
 
 def test_import_of_one_file_does_not_replace_that_of_several(site):
