@@ -37,7 +37,7 @@ from .upload_updates import build_insertion, build_replacement_queries, build_se
 
 MAX_IMPORTED_READINGS: Final = 50_000
 _MAX_CHECKED_VALUES: Final = 2 * MAX_IMPORTED_READINGS  # Some cells are empty.
-_MAX_UPDATES_CHARS: Final = 62 << 20  # The page refuses a response of more than 64 MiB.
+_MAX_UPDATES_CHARS: Final = 88 << 20  # The page refuses a preview of more than 96 MiB.
 _MAX_LISTED_REJECTIONS: Final = 5
 _MAX_LISTED_IRIS: Final = 101  # The page's query filters by at most 100.
 _MAX_MEMORY_BYTES: Final = 2 << 30

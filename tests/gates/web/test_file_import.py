@@ -16,6 +16,7 @@ from support.secured import SecuredBroker
 from support.spreadsheets import write_spreadsheet
 from support.waiting import wait_until
 
+from triplewire.clients.historic import upload
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
 from triplewire.clients.historic.upload import preview_upload
 from triplewire.gates.web.file_import import MAX_FILE_BYTES
@@ -51,6 +52,13 @@ def test_each_update_has_its_observations_together_with_their_results(tmp_path, 
     counts = [(update.count("sosa/hasResult>"), update.count("qudt/QuantityValue>")) for update in updates]
     assert all(links == results for links, results in counts)
     assert sum(results for _, results in counts) == 20
+
+
+def test_response_has_room_for_the_most_readings_with_units(tmp_path, monkeypatch):
+    monkeypatch.setattr(upload, "_MAX_UPDATES_CHARS", upload._MAX_UPDATES_CHARS // 100)
+    rows = [f"{1700000000 + number},north-hall,21.5\n" for number in range(upload.MAX_IMPORTED_READINGS // 100)]
+    (tmp_path / "a.csv").write_text("time,sensor,Temperature outside (\u00b0C)\n" + "".join(rows), encoding="utf-8")
+    assert preview_upload(tmp_path / "a.csv", DraftCorrections(), with_updates=True)["updates"]
 
 
 @pytest.mark.slow

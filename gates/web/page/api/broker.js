@@ -10,6 +10,7 @@ import { isValidationEnabled, paths } from "./settings.js";
 
 export const FULL_EVALUATION_PREFIX = "full: "; // precedes the reason why a subscription is not incremental
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024; // a browser tab cannot handle much more
+const MAX_PREVIEW_BYTES = 96 * 1024 * 1024; // the updates of an import are only passed on, and not shown
 /** Remark on a number of changed triples. The broker counts those of its reports too. */
 export const COUNT_REMARK = isValidationEnabled ? " (including any changes of validation reports)" : "";
 const DESCRIPTION_TIMEOUT_MS = 15_000;
@@ -131,7 +132,10 @@ export function explainRemovals(sparql, parameters, signal) {
  */
 export async function previewFile(file, corrections, withUpdates, signal) {
   const parameters = { name: [file.name], corrections: [JSON.stringify(corrections)], updates: [withUpdates] };
-  return postForJson(paths.filePreview, "application/octet-stream", file, parameters, signal);
+  const headers = { "Content-Type": "application/octet-stream", Accept: "application/json" };
+  const options = { method: "POST", headers, body: file, signal };
+  const { text } = await request(buildUrl(paths.filePreview, parameters), options, MAX_PREVIEW_BYTES);
+  return parseResponse(text);
 }
 
 /** Have the broker read a profile, given the texts of its files by name. Return { name, updates, queries }. */
@@ -186,16 +190,16 @@ function buildUrl(path, parameters) {
 }
 
 /** Send a request. Return the body, media type, headers and warning of its response, or throw for an error status. */
-async function request(url, options) {
+async function request(url, options, maxBytes = MAX_RESPONSE_BYTES) {
   const response = await fetchAsUser(url, options);
-  const text = await readLimitedBody(response);
+  const text = await readLimitedBody(response, maxBytes);
   if (!response.ok) throw createResponseError(describePasswordProxy(response) ?? text, response.status);
   const { headers } = response;
   const warning = decodeURIComponent(headers.get("Triplewire-Warning") ?? "");
   return { text, type: headers.get("Content-Type") ?? "", headers, warning };
 }
 
-async function readLimitedBody(response) {
+async function readLimitedBody(response, maxBytes) {
   const chunks = [];
   let size = 0;
   const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
@@ -203,11 +207,9 @@ async function readLimitedBody(response) {
     const { value, done } = reader ? await awaitNetwork(reader.read()) : { done: true };
     if (done) return chunks.join("");
     size += value.length;
-    if (size > MAX_RESPONSE_BYTES) {
+    if (size > maxBytes) {
       await reader.cancel();
-      throw new Error(
-        `the response is larger than ${MAX_RESPONSE_BYTES / 1024 / 1024} MB: add a LIMIT, or use the command line`,
-      );
+      throw new Error(`the response is larger than ${maxBytes / 1024 / 1024} MB: add a LIMIT, or use the command line`);
     }
     chunks.push(value);
   }
