@@ -4,7 +4,6 @@
 from __future__ import annotations
 
 import inspect
-from collections import Counter
 from typing import TYPE_CHECKING
 
 import click
@@ -16,8 +15,6 @@ from triplewire.clients.commands.help import OWN_OPTIONS_SECTION, group_option_h
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-_COMMON_SECTION = "Common options"
-_MIN_COMMON_COUNT = 3
 _INTRODUCTION = """# Command line
 
 `triplewire COMMAND --help` prints the description, options and examples of a command. Defaults are in brackets.
@@ -54,20 +51,21 @@ def command_line_page() -> str:
         click.Context(command, info_name=path, help_option_names=[])
         for command, path in _walk_commands(cli, "triplewire")
     ]
-    common_options = _find_common_options(contexts)
-    shared_options = {_COMMON_SECTION: common_options}
-    for context in contexts:
-        for heading, options in group_option_help(context).items():
-            if heading != OWN_OPTIONS_SECTION:
-                shared_options.setdefault(heading, {}).update(options)
+    first_commands: dict[tuple[str, str], str] = {}  # by an option's name and description
+    shared_options = _collect_shared_options(contexts)
     for context in contexts:
         blocks += [f"## {context.info_name}", *_render_description(context)]
         sections = group_option_help(context)
-        own_options = dict(sections.pop(OWN_OPTIONS_SECTION, ()))
-        common_names = [name for name, text in own_options.items() if common_options.get(name) == text]
-        if descriptions := {name: text for name, text in own_options.items() if name not in common_names}:
+        descriptions = {}
+        references = []
+        for name, text in sections.pop(OWN_OPTIONS_SECTION, ()):
+            first_command = first_commands.setdefault((name, text), str(context.info_name))
+            if first_command == context.info_name:
+                descriptions[name] = text
+            else:
+                references.append(_render_reference(first_command, name))
+        if descriptions:
             blocks.append(_render_options(descriptions))
-        references = [_render_reference(_COMMON_SECTION, name) for name in common_names]
         for heading, options in sections.items():
             if len(options) == len(shared_options[heading]) > 1:
                 references.append(f"those of {_render_link(heading)}")
@@ -81,16 +79,14 @@ def command_line_page() -> str:
     return "\n\n".join(blocks) + "\n"
 
 
-def _find_common_options(contexts: list[click.Context]) -> dict[str, str]:
-    """Return the most frequent description of each option that many commands have."""
-    counts = Counter(
-        option for context in contexts for option in group_option_help(context).get(OWN_OPTIONS_SECTION, ())
-    )
-    descriptions: dict[str, str] = {}
-    for (name, text), count in counts.most_common():
-        if count >= _MIN_COMMON_COUNT:
-            descriptions.setdefault(name, text)
-    return descriptions
+def _collect_shared_options(contexts: list[click.Context]) -> dict[str, dict[str, str]]:
+    """Return the descriptions of the options that have a section of their own, by its heading and their names."""
+    shared_options: dict[str, dict[str, str]] = {}
+    for context in contexts:
+        for heading, options in group_option_help(context).items():
+            if heading != OWN_OPTIONS_SECTION:
+                shared_options.setdefault(heading, {}).update(options)
+    return shared_options
 
 
 def _walk_commands(group: click.Group, path: str) -> Iterator[tuple[click.Command, str]]:

@@ -22,7 +22,8 @@ from markup import escape_markdown, render_table
 _INTRODUCTION = """# Python reference
 
 Most clients exist twice: with blocking calls, and for asyncio, with `Async` before the name and the same methods as
-coroutines. [Python](../use/python.md) has examples."""
+coroutines. Import a name from `triplewire.clients`, unless its entry shows another module.
+[Python](../use/python.md) has examples."""
 
 _COMMON_PARAMETERS_INTRODUCTION = "These parameters mean the same everywhere, unless an entry describes them:"
 _COMMON_PARAMETERS = {
@@ -208,7 +209,8 @@ def _render_name(path: str) -> Iterator[str]:
     else:
         signature = _format_signature(f"class {name}", list(map(str, definition.bases))).removesuffix("()")
     yield f"### `{name}`"
-    yield f"```python\nfrom {module} import {name}\n\n{signature}\n```"
+    import_line = "" if module == "triplewire.clients" else f"from {module} import {name}\n\n"
+    yield f"```python\n{import_line}{signature}\n```"
     yield from _render_docstring(definition)
     if hasattr(value, "__members__"):
         yield _render_enum_members([members[member] for member in value.__members__])
