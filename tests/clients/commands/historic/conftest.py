@@ -7,7 +7,7 @@ from support.import_site import HISTORY, HOURS_BY_FILE, MAPPINGS, Site
 from support.running import RunningBroker
 
 from triplewire.clients import SparqlClient
-from triplewire.clients.commands.historic import doubts
+from triplewire.clients.commands.historic import doubts, earlier_imports
 
 
 @pytest.fixture(scope="module")
@@ -39,5 +39,6 @@ def site(site_broker, tmp_path, monkeypatch, capsys):
 def consenting_user(monkeypatch):
     """A user who agrees whenever an import asks whether to overwrite readings, and keeps earlier imports."""
     monkeypatch.setattr(doubts, "is_interactive", lambda: True)
+    monkeypatch.setattr(earlier_imports, "is_interactive", lambda: True)
     monkeypatch.setattr("click.confirm", lambda question, **_: question.startswith("Overwrite"))
     monkeypatch.setattr("click.prompt", lambda *_, **__: "keep")
