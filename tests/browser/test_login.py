@@ -61,7 +61,7 @@ def test_all_tabs_work_after_login_and_credentials_are_not_stored(page, secured)
     select_tab(page, "Streams")
     page.get_by_role("button", name="Subscribe to events").click()
     expect(page.locator("#stream-state")).to_have_text("subscribed to events")
-    assert any(url.endswith("/events/stream") for url in urls)
+    assert any(url.endswith("/events/stream?gap-event=1") for url in urls)
     assert not any("eyJ" in url or "access_token" in url for url in urls)
     assert page.evaluate("document.cookie") == ""
     page_data = (
