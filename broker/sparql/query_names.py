@@ -17,7 +17,7 @@ MAX_NAMES = 200  # a client sends a query for each
 
 
 class Role(StrEnum):
-    """What a query uses an IRI as."""
+    """The role of an IRI in a query."""
 
     PROPERTY = "property"
     CLASS = "class"

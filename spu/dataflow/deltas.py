@@ -461,7 +461,7 @@ class CompiledRule:
     def evaluate(
         self, run: Run, instance: ParameterRow, key: Row = (), limit: RowLimit | None = None, state: int = NEW
     ) -> RowChanges:
-        """Return the rule's rows for one instance, in one state of the dataset.
+        """Evaluate the rule for one instance against one state of the dataset, and return its rows.
 
         `limit` is the number of rows after which to stop. A non-empty `key` filters the rows by their first columns.
         """

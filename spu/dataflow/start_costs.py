@@ -1,4 +1,4 @@
-"""What the starts of a plan's instances may cost, and what they have cost.
+"""Limits and measured times for computing the initial results of a plan's instances.
 
 The rules first try to compute a new instance's results in a limited number of steps. Beyond that the store is faster.
 The time of the starts also says how long a write may take before it is cheaper to give the instances up.
